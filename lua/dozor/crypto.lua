@@ -27,6 +27,7 @@ end
 ---@param encoding "hex"|"base64"|"base64url"
 local function check_canonical(encoding, text, data)
   if data and M[encoding .. "_encode"](data) == text then return data end
+
   local at = text:find(INVALID_CHARACTER[encoding])
   local reason = at and ("unexpected character at position %d"):format(at) or "wrong length or padding"
   errors.raise("bad_argument", ("invalid %s: %s"):format(encoding, reason), { argument = "text" })

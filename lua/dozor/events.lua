@@ -44,6 +44,7 @@ local function run(sub, handler, filter)
   local watch = process.monitor(sub.subscriber)
   local call = process.receive("infinity", is_call)
   process.reply(call.from, true)
+
   while sub.active do
     local event = process.receive("infinity")
     if not sub.active then break end
@@ -58,6 +59,7 @@ local function run(sub, handler, filter)
       end
     end
   end
+
   sub.active = false
 end
 
@@ -79,7 +81,9 @@ function M.on_event(handler, opts)
   local filter = { types = opts.types, cluster = opts.cluster == true }
   local like_subscriber = { rank = core.rank(), timeout_ms = "infinity" }
   local pid = assert(spawn.hidden(function() run(sub, handler, filter) end, nil, like_subscriber))
+  -- The reply comes only after the subscription is in place, so no later event is missed.
   process.call(pid, "ready", "infinity")
+
   return function()
     if not sub.active then return end
     sub.active = false
@@ -112,6 +116,7 @@ end
 ---@return any result
 function M.pcall_as_starting(fn, ...)
   if core.self() ~= script then return pcall(fn, ...) end
+
   local left_ms = math.min(runtime_settings.get "assumed_ready_at" - core.now(), ASSUMED_READY_MS)
   M.assume_ready(math.huge)
   local ok, result = pcall(fn, ...)
@@ -125,8 +130,10 @@ end
 function M.set_ready(is_ready, reason)
   if type(is_ready) ~= "boolean" then check.fail("is_ready", "true or false", is_ready) end
   if reason ~= nil then check.text("reason", reason) end
+
   local before = runtime_settings.get "readiness" or { has_been_ready = M.is_assumed_ready() }
   if before.is_ready == is_ready and before.reason == reason then return end
+
   local stated = { is_ready = is_ready, reason = reason, has_been_ready = is_ready or before.has_been_ready }
   stated.since = before.is_ready == is_ready and before.since or core.wall_ms()
   runtime_settings.set("readiness", stated)
@@ -138,13 +145,16 @@ end
 ---@param fn fun()
 function M.on_shutdown(fn)
   check.func("fn", fn)
+
   local hook = spawn.hidden(function()
     core_request.call(core.system(), core_request.ON_SHUTDOWN, nil, "infinity")
     local call = process.receive("infinity", is_call)
     process.reply(call.from, true)
+
     process.receive("infinity", function(msg) return type(msg) == "table" and msg.type == "shutdown" end)
     fn()
   end)
+
   process.call(assert(hook), "ready", "infinity")
 end
 

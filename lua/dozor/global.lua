@@ -30,9 +30,11 @@ end
 function M.register(name, pid)
   core.check_name(name, "name")
   if sources.note_name(name) then return end
+
   pid = pid or process.self()
   local node = process.node_of(pid)
   if node ~= core.node() then return register_there(name, pid, node) end
+
   core.mark_global(pid)
   call_host(core_request.GLOBAL_REGISTER, { name = name, pid = pid })
 end

@@ -27,12 +27,15 @@ end
 local function send_and_wait(op, group, pid)
   check.text("group", group)
   if pid == nil and op ~= "members" then pid = process.self() end
+
   local node = pid and process.node_of(pid) or core.node()
   local service = node == core.node() and NAME or { name = NAME, node = node }
   local msg = { op = op, group = group, pid = pid }
+
   local ok, reply = pcall(process.call, service, msg)
   if ok then return reply end
   if reply.code ~= "noproc" then error(reply, 0) end
+
   start_service(node)
   return process.call(service, msg)
 end
@@ -68,6 +71,7 @@ function M.demonitor(group)
     if type(msg) ~= "table" or msg.group ~= group then return false end
     return msg.type == "group_join" or msg.type == "group_leave"
   end
+
   repeat
     local report = core_request.without_flush(process.receive, 0, is_report)
   until not report

@@ -34,6 +34,7 @@ local function check_headers(headers)
   if type(headers) ~= "table" then
     check.fail_secret("headers", "a table that maps header names to values", headers)
   end
+
   for name, value in pairs(headers) do
     if type(name) ~= "string" or not name:find "^[%w!#$%%&'*+.^_`|~-]+$" then
       check.fail_secret("a header name", 'a token such as "content-type"', name)
@@ -58,6 +59,7 @@ function M.response(fields)
   end
   if headers ~= nil then check_headers(headers) end
   if stream ~= nil and type(stream) ~= "boolean" then check.fail("stream", "a boolean", stream) end
+
   return {
     [KIND] = "response",
     status = status or 200,
@@ -90,6 +92,7 @@ function M.close(code, reason)
   if reason ~= nil and (type(reason) ~= "string" or #reason > REASON_BYTES) then
     check.fail("reason", ("a string of at most %d bytes"):format(REASON_BYTES), reason)
   end
+
   return { [KIND] = "close", status = code, body = reason }
 end
 
@@ -104,6 +107,7 @@ function M.event_stream(headers)
   for name, value in pairs(headers or {}) do
     all[name:lower()] = value
   end
+
   return M.response { headers = all, stream = true }
 end
 
@@ -124,6 +128,7 @@ function M.event(event)
   if event.retry_ms ~= nil and not is_integer(event.retry_ms, 0, 2 ^ 31) then
     check.fail("retry_ms", "an integer >= 0", event.retry_ms)
   end
+
   local data = event.data
   if data ~= nil and type(data) ~= "string" then data = core.json_encode_lossy(data) end
   return event_line("event", "event", event.event)
@@ -148,6 +153,7 @@ local function branch(node, segment)
   elseif segment:sub(1, 1) == ":" then
     parent, key = node, "any"
   end
+
   parent[key] = parent[key] or { texts = {} }
   return parent[key]
 end
@@ -184,9 +190,11 @@ end
 local function exposed_route(pattern, exposed, settings)
   local expose = require "dozor.http.expose"
   expose.check_route(pattern, settings.before)
+
   local serve = expose.server(exposed, settings.statuses)
   local route =
     { pattern = pattern, exposed = exposed, admit = expose.admit, decode = core.json_decode_omitting_nulls }
+
   function route.handler(request)
     local status, value = serve(request)
     local headers = { ["content-type"] = "application/json" }
@@ -211,11 +219,14 @@ local function read_definition(pattern, definition, settings)
     check.fail(argument, "a function or { body =, handler = }", definition)
   end
   if definition[KIND] == "exposed" then return exposed_route(pattern, definition.exposed, settings) end
+
   check.options(argument, definition, ROUTE_FIELDS)
   check.func(argument .. ".handler", definition.handler)
+
   local route = util.merge({ pattern = pattern }, definition)
   route.decode = http_json.decoder(argument .. ".keep_nulls", route.keep_nulls)
   if route.body ~= nil then route.validate = body_validator(route.body, argument .. ".body") end
+
   if route.protocols ~= nil then
     protocols.check(argument .. ".protocols", route.protocols)
     route.admit = admit_upgrade
@@ -232,6 +243,7 @@ local function add(root, route, definition, settings)
     check.fail("route", expected, route)
   end
   local entry = read_definition(route, definition, settings)
+
   local node, names, is_used = root, {}, {}
   for segment, after in path:gmatch "/([^/]*)()" do
     local name = parameter_of(route, segment, after > #path)
@@ -242,11 +254,13 @@ local function add(root, route, definition, settings)
     end
     node = branch(node, segment)
   end
+
   node.methods = node.methods or {}
   local other = node.methods[method]
   if other then
     check.fail("route", ('different from "%s" in more than its parameter names'):format(other.pattern), route)
   end
+
   entry.names = names
   node.methods[method] = entry
   return { pattern = route, body = entry.body, protocols = entry.protocols, exposed = entry.exposed }
@@ -258,6 +272,7 @@ local function route_of(node, method, found)
   if not methods then return nil end
   if methods[method] then return methods[method] end
   if method == "HEAD" and methods.GET then return methods.GET end
+
   found.allowed = found.allowed or {}
   for other in pairs(methods) do
     found.allowed[other] = true
@@ -269,17 +284,22 @@ end
 --- are decoded, so %2F is a slash inside a segment.
 local function find(node, method, path, at, found, is_raw)
   if at > #path then return route_of(node, method, found) end
+
   local stop = path:find("/", at + 1, true) or #path + 1
   local segment, count = path:sub(at + 1, stop - 1), #found
   if is_raw then segment = unescaped(segment) end
+
   local text = node.texts[segment]
   local hit = text and find(text, method, path, stop, found, is_raw)
   if hit then return hit end
+
   if node.any and segment ~= "" then
     found[count + 1] = segment
     hit = find(node.any, method, path, stop, found, is_raw)
     if hit then return hit end
   end
+
+  -- Discard the parameter values that the failed branches have collected.
   for i = #found, count + 1, -1 do
     found[i] = nil
   end
@@ -301,11 +321,13 @@ local function decode_body(route, request)
   if not body or body == "" then return end
   if request.json ~= nil and not route.keep_nulls then return end
   if not (headers and http_json.is_json(headers["content-type"])) then return end
+
   local ok, result = pcall(route.decode, body)
   if ok then
     request.json = result
     return
   end
+
   if result.code ~= "bad_argument" then error(result, 0) end
   error(http_errors.invalid_input("the request body has " .. result.message))
 end
@@ -316,10 +338,12 @@ local function run(route, before, request, state, from)
     local response = before(request, state, from)
     if response ~= nil then return response end
   end
+
   if route.admit then
     local status, body = route.admit(request)
     if status then return M.response { status = status, body = body } end
   end
+
   decode_body(route, request)
   if route.validate then route.validate(request.json) end
   return route.handler(request, state, from)
@@ -329,6 +353,7 @@ end
 --- example with a stream, only a crash can end the response.
 local function finish(statuses, request, from, ok, ...)
   if ok then return ... end
+
   local err = ...
   if from ~= nil and not core.awaits(from) then error(err, 0) end
   local status, body = http_errors.describe(statuses, err, request)
@@ -343,34 +368,42 @@ local IS_SETTING = { before = true, errors = true, message = true }
 ---@return fun(request: dozor.Request, state: any, from: dozor.From): any, any
 function M.routes(routes)
   if type(routes) ~= "table" then check.fail("routes", "a table of functions", routes) end
+
   local root = { texts = {} }
   local before, on_message = routes.before, routes.message
   if before ~= nil then check.func("routes.before", before) end
   if on_message ~= nil then check.func("routes.message", on_message) end
   local statuses = http_errors.statuses(routes.errors)
+
   local summaries, settings = {}, { before = before, statuses = statuses }
   for route, definition in pairs(routes) do
     if not IS_SETTING[route] then summaries[#summaries + 1] = add(root, route, definition, settings) end
   end
+
   local function router(request, state, from)
+    -- After a WebSocket upgrade, the connection's messages arrive as calls too.
     if type(request) == "string" or request[KIND] then
       if not on_message then return end
       if type(request) == "string" then return on_message(request, state, from, "text") end
       return on_message(request.body, state, from, "binary")
     end
+
     local found = {}
     -- Ignore `raw_path` if a wrapper around the router has changed `path`.
     local is_raw = request.raw_path and unescaped(request.raw_path) == request.path
     local route = find(root, request.method, is_raw and request.raw_path or request.path, 1, found, is_raw)
     if not route then return no_route(found.allowed) end
+
     name_route(route.pattern)
     request.route = route.pattern
     request.params = {}
     for i, name in ipairs(route.names) do
       request.params[name] = found[i]
     end
+
     return finish(statuses, request, from, xpcall(run, with_traceback, route, before, request, state, from))
   end
+
   http_json.routers[router] = { routes = summaries, statuses = statuses }
   return router
 end

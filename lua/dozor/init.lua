@@ -41,6 +41,7 @@ end
 function M.resolve_path(path)
   check.text("path", path)
   if path:find "^/" then return path end
+
   local config = core.configured_start and core.unpack(core.configured_start).path
   local directory = config and (config:match "^(.*)/" or ".") or core.script_dir or "."
   return directory .. "/" .. path

@@ -41,6 +41,7 @@ local function check_limit(name, value)
     end
     return value
   end
+
   check.time(name, value)
   if value ~= "infinity" and value < 2 ^ 40 then return math.ceil(value) end
 end
@@ -50,6 +51,7 @@ local function thread_of(behavior)
   if type(behavior) ~= "string" then check.fail("behavior", "a behaviour name", behavior) end
   local kind, thread = core.behavior_find(behavior)
   if kind == "table" then return thread end
+
   if not behaviors.has(behavior) then behaviors.not_found(behavior) end
   local value = behaviors.get(behavior)
   if type(value) == "table" and not value.handle_call then
@@ -88,6 +90,7 @@ function M.start(options, defaults)
   util.merge(o, defaults)
   util.merge(o, options)
   if o.host == "localhost" then o.host = "127.0.0.1" end
+
   if type(o.host) ~= "string" or not o.host:find "^[%x.:]+$" then
     check.fail("host", "an IP address of this machine", o.host)
   end
@@ -102,6 +105,7 @@ function M.start(options, defaults)
   for name in pairs(LIMITS) do
     o[name] = check_limit(name, o[name])
   end
+
   local thread = thread_of(o.behavior)
   o.thread = defaults and defaults.thread or thread
   if core.simulated then return assert(spawn.hidden(simulated, { o.host, o.port }, { link = true })) end

@@ -22,6 +22,7 @@ local function field_text(name, value)
   end
   if kind == "number" then return core.format_number(value), value - value == 0 end -- JSON has no nan or inf
   if kind == "boolean" or value == core.json_null then return core.json_encode(value), true end
+
   if kind ~= "table" or rawget(debug.getmetatable(value) or {}, "__tostring") then
     return excerpt.as_text(value), false
   end
@@ -31,17 +32,20 @@ end
 local function write_line(level, text, fields)
   if fields ~= nil and type(fields) ~= "table" then check.fail("fields", "a table", fields) end
   if not write(level) then return end
+
   if type(text) == "number" then text = core.format_number(text) end
   if fields == nil then
     write(level, tostring(text))
     return
   end
+
   local names, values, json, by_name = {}, {}, {}, {}
   for name, value in pairs(fields) do
     names[#names + 1] = type(name) == "number" and core.format_number(name) or tostring(name)
     by_name[names[#names]] = value
   end
   table.sort(names)
+
   for i, name in ipairs(names) do
     values[i], json[i] = field_text(name, by_name[name])
   end

@@ -72,6 +72,7 @@ function Connection:close()
   self.handle = nil -- before freeing, because this function runs again if the process is killed meanwhile
   self.result = nil
   self.is_demoted = nil
+
   if result then lib.PQclear(result) end
   if handle then lib.PQfinish(handle) end
 end
@@ -94,6 +95,7 @@ local function wait(self, events, deadline)
     local session = lib.PQbackendPID(self.handle)
     statements.report_slow(self.statement, session ~= 0 and session or nil)
   end
+
   if deadline > core.now() then return wait_until(self, events, deadline) end
 
   local fd = lib.PQsocket(self.handle)
@@ -107,6 +109,7 @@ local function try_address(self, target, deadline)
     names[#names + 1] = name
     texts[#texts + 1] = target[name] or value
   end
+
   self.handle = lib.PQconnectStartParams(libpq.strings(names), libpq.strings(texts), 0)
   local state = lib.PQsocket(self.handle) < 0 and POLLING_FAILED
   while state ~= POLLING_OK and state ~= POLLING_FAILED do
@@ -114,6 +117,7 @@ local function try_address(self, target, deadline)
     state = lib.PQconnectPoll(self.handle)
   end
   if state == POLLING_OK and lib.PQsetnonblocking(self.handle, 1) == 0 then return nil end
+
   local why = state == POLLING_FAILED and last_error(self)
     or ("timed out connecting to '%s'"):format(target.host)
   self:close()
@@ -127,21 +131,25 @@ local function connect(self, deadline)
   local settings, why = self.settings, nil
   local servers = libpq.servers(settings)
   local connect_timeout_ms = 1000 * (tonumber(settings.connect_timeout) or 0)
+
   for i, server in ipairs(servers) do
     local host, addresses = server.host, { server.hostaddr }
     local share_ms = math.max(0, deadline - core.now()) / (#servers - i + 1)
     if connect_timeout_ms > 0 then share_ms = math.min(share_ms, connect_timeout_ms) end
     local ends = core.now() + share_ms
+
     if addresses[1] == "" and host:find "^[^/@]" then -- not a Unix socket
       local found, reason = io.resolve(host, share_ms)
       addresses = found or {}
       if not found then why = ("cannot resolve '%s': %s"):format(host, reason) end
     end
+
     for _, address in ipairs(addresses) do
       why = try_address(self, { host = host, hostaddr = address, port = server.port }, ends)
       if not why then return end
     end
   end
+
   error(failure("connect_failed", why), 0)
 end
 
@@ -155,6 +163,7 @@ local function exchange(self, events, deadline)
   if not wait(self, events, deadline) then
     error(failure("timeout", "timed out waiting for the result; the statement may have been executed"), 0)
   end
+
   -- One read may leave the rest of a TLS record inside OpenSSL, where poll does not see it.
   local handle = self.handle
   return lib.PQconsumeInput(handle) == 1 and (lib.PQisBusy(handle) == 0 or lib.PQconsumeInput(handle) == 1)
@@ -177,6 +186,7 @@ local function send(self, sql, texts, count, deadline)
   for position, text in pairs(texts) do
     pointers[position - 1] = text
   end
+
   local sent
   if count == 0 then
     sent = lib.PQsendQuery(handle, sql)
@@ -184,6 +194,7 @@ local function send(self, sql, texts, count, deadline)
     sent = lib.PQsendQueryParams(handle, sql, count, nil, pointers, nil, nil, 0)
   end
   if sent == 0 then fail_lost(self) end
+
   lib.PQsetSingleRowMode(handle) -- libpq would otherwise collect a result of any size
   flush(self, deadline)
 end
@@ -195,11 +206,13 @@ local function await_result(self, deadline)
   local received
   while lib.PQstatus(handle) == libpq.CONNECTION_OK do
     if lib.PQisBusy(handle) == 0 then return true end
+
     if reads == 1 then
       received = io.input_meter(lib.PQsocket(handle))
     elseif received and received() > MAX_RESULT_BYTES then
       fail_too_large()
     end
+
     if not exchange(self, io.READ, deadline) then return false end
     reads = reads + 1
   end
@@ -211,11 +224,13 @@ local function read_results(self, outcome, take, deadline)
   while await_result(self, deadline) do
     local result = lib.PQgetResult(self.handle)
     if result == nil then return end
+
     self.result = result
     take(outcome, result, self.types)
     self.result = nil -- first, or a kill between these lines would make `close` free it again
     lib.PQclear(result)
   end
+
   fail_lost(self, outcome.error and outcome.error.message:gsub("^PostgreSQL: ", ""))
 end
 
@@ -238,6 +253,7 @@ local function add_row(outcome, result, types)
       local name, length = ffi.string(lib.PQfname(result, column)), lib.PQgetlength(result, 0, column)
       outcome.bytes = outcome.bytes + #name + length + 8
       if outcome.bytes > MAX_RESULT_BYTES then fail_too_large() end
+
       local oid, value = lib.PQftype(result, column), ffi.string(lib.PQgetvalue(result, 0, column), length)
       local known = types[oid]
       if not known then
@@ -248,8 +264,10 @@ local function add_row(outcome, result, types)
       row[name] = value
     end
   end
+
   if outcome.bytes > MAX_RESULT_BYTES then fail_too_large() end
   outcome.rows[#outcome.rows + 1] = row
+  -- Yield now and then, so that a large result does not hold up the worker's other processes.
   if #outcome.rows % ROWS_PER_TURN == 0 then io.sleep(0) end
 end
 
@@ -260,16 +278,19 @@ end
 local function take_result(outcome, result, types)
   local status = lib.PQresultStatus(result)
   if status == FATAL_ERROR then return take_error(outcome, result) end
+
   if outcome.command then -- the rows so far were those of an earlier statement
     outcome.rows = json.list()
     outcome.undecoded = {}
     outcome.bytes = 0
     outcome.command = nil
   end
+
   if status == SINGLE_TUPLE then return add_row(outcome, result, types) end
   if status ~= libpq.COMMAND_OK and status ~= libpq.TUPLES_OK and status ~= EMPTY_QUERY then
     error(failure("bad_argument", "COPY to or from the client is not supported"), 0)
   end
+
   outcome.command = text_of(lib.PQcmdStatus(result))
   outcome.count = tonumber(text_of(lib.PQcmdTuples(result)))
 end
@@ -290,8 +311,10 @@ end
 --- OIDs in each database.
 local function type_of(self, oid, deadline)
   if self.types[oid] then return self.types[oid] end
+
   local outcome = execute(self, TYPE_QUERY, { ("%.0f"):format(oid) }, 1, deadline)
   if outcome.error then fail_lost(self, "cannot read pg_type: " .. outcome.error.message) end
+
   local row = outcome.rows[1]
   if row and row.base ~= 0 then
     self.types[oid] = type_of(self, row.base, deadline)
@@ -334,10 +357,12 @@ local function describe(self, sql, positions, deadline)
     and lib.PQpipelineSync(handle) == 1
   if not is_sent then fail_lost(self) end
   flush(self, deadline)
+
   for _ = 1, 3 do -- the results of the prepare, the describe and the sync
     read_results(self, outcome, take_description, deadline)
   end
   if lib.PQexitPipelineMode(handle) == 0 then fail_lost(self) end
+
   for _, position in ipairs(positions) do
     local oid = outcome.oids[position]
     if oid then outcome.types[position] = type_of(self, oid, deadline) end
@@ -364,8 +389,10 @@ end
 local function set_up(self, deadline)
   self.types = setmetatable({}, { __index = pg_values.TYPES })
   if self.keeps_settings then return end
+
   self.setup = SETUP .. CANCEL_ON_CLOSE
   if configure(self, self.setup, deadline) then return end
+
   self.setup = SETUP
   configure(self, self.setup, deadline)
 end
@@ -378,8 +405,10 @@ local function open(self, deadline)
     if self.is_demoted or next(io.poll({ [lib.PQsocket(self.handle)] = io.READ }, 0)) then self:close() end
   end
   if self.handle then return end
+
   io.resources()[self] = self.close
   connect(self, deadline)
+
   local ok, err = pcall(set_up, self, deadline)
   ---@cast err dozor.Error
   if not ok then error(failure("connect_failed", "cannot set up the new connection: " .. err.code), 0) end
@@ -406,6 +435,7 @@ local function attempt(self, step, ...)
     error(outcome, 0)
   end
   if not outcome.error then return outcome end
+
   if outcome.error.sqlstate == READ_ONLY_TRANSACTION then self.is_demoted = true end
   error(outcome.error, 0)
 end
@@ -420,6 +450,7 @@ local function encode_parameters(self, sql, parameters, count, deadline)
     end
   end
   if #lists == 0 then return texts end
+
   local types = attempt(self, open_and_describe, sql, lists, deadline).types
   for _, position in ipairs(lists) do
     texts[position] = pg_values.encode(position, parameters[position], types[position])
@@ -437,6 +468,7 @@ local function run_measured(self, sql, ...)
   self.statement = statement
   local ok, outcome = pcall(run_statement, self, sql, ...)
   self.statement = nil
+
   statements.finish(statement, not ok and (outcome.code or "error") or nil)
   if not ok then error(outcome, 0) end
   return outcome
@@ -448,6 +480,7 @@ end
 function Connection:reset(timeout_ms)
   if self:in_transaction() then self:close() end
   if not self.handle then return end
+
   local ok, is_reset = pcall(configure, self, RESET .. self.setup, core.now() + (timeout_ms or 30000))
   if not ok or not is_reset then self:close() end
 end
@@ -472,9 +505,11 @@ function Connection:query(sql, parameters, timeout_ms)
     error(failure("not_in_simulation", "tests and simulations have no network; " .. how), 0)
   end
   gate.pass()
+
   parameters = parameters or {}
   local count = parameters.n or #parameters
   if count > 65535 then check.fail("parameters", "at most 65535 values", count) end
+
   local deadline = core.now() + (timeout_ms or 30000)
   local run = self.source and run_measured or run_statement
   local outcome = run(self, sql, parameters, count, deadline)
@@ -487,6 +522,7 @@ local function parse(url)
   if not settings then
     error(failure("bad_argument", 'url must look like "postgresql://user@host/database", but ' .. problem), 0)
   end
+
   for name, value in pairs(DEFAULTS) do
     settings[name] = settings[name] or value
   end
@@ -507,6 +543,7 @@ function M.new(url, pool)
   end
   local is_pid = type(pool) == "string" and core.alive_local(pool) ~= nil
   if pool ~= nil and not is_pid then check.fail("pool", "the pid of a pool on this node", pool) end
+
   if core.simulated then return setmetatable({}, Connection) end
   local loaded, why = libpq.load()
   if not loaded then errors.raise("io", assert(why)) end

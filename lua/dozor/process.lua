@@ -45,6 +45,7 @@ local function check_mailbox_limit(limit)
   if type(limit) ~= "table" then
     check.fail("opts.mailbox_limit", "a number of messages or { messages =, bytes = }", limit)
   end
+
   check.options("opts.mailbox_limit", limit, { "messages", "bytes" })
   for _, key in ipairs { "messages", "bytes" } do
     if limit[key] ~= nil and not is_count(limit[key]) then
@@ -57,6 +58,7 @@ local function check_node(node)
   if node == nil or node == core.node() then return nil end
   local is_valid, why = core.is_node_id(node)
   if is_valid then return node end
+
   local text = ("opts.node must be a node id (name@host:port), got %s: %s"):format(tostring(node), why)
   errors.raise("invalid_node_id", text, { argument = "opts.node", got = tostring(node) })
 end
@@ -68,6 +70,7 @@ local CANCEL_TIMEOUT_MS = 100
 local function fail_start_timeout(pid, timeout_ms)
   local is_alive = pid and core.alive_local(pid)
   if is_alive and core.send_control("stop", pid, "killed", CANCEL_TIMEOUT_MS) ~= false then pcall(result) end
+
   local text = ("the process did not start within %s ms"):format(timeout_ms)
   errors.raise("timeout", text, { timeout_ms = timeout_ms })
 end
@@ -84,17 +87,21 @@ local function spawn_with(what, args, opts)
   for key in pairs(opts) do -- a set is faster than the list that check.options searches
     if not IS_OPTION[key] then check.options("opts", opts, OPTIONS) end
   end
+
   check_flag(opts, "link")
   check_flag(opts, "monitor")
   check_flag(opts, "own_worker")
   check_flag(opts, "spread")
+
   local node = check_node(opts.node)
   if type(what) ~= "string" and (node or opts.own_worker or opts.spread) then
     check.fail("what", "a behaviour name (tables and functions cannot be sent to another worker)", what)
   end
+
   if opts.name ~= nil then core.check_name(opts.name, "opts.name") end
   if opts.global ~= nil then core.check_name(opts.global, "opts.global") end
   check_mailbox_limit(opts.mailbox_limit)
+
   local timeout = opts.timeout_ms
   if timeout == nil then timeout = node and 10000 or 5000 end
   local pid, ref = spawn.start(what, args, opts, timeout)
@@ -116,8 +123,10 @@ function M.spawn(what, args, opts)
     end
     what = behaviors.name_of(what) or what
   elseif kind ~= "function" and (kind ~= "string" or what == "" or what:byte() == 64) then
+    -- Names that begin with "@" (byte 64) are reserved for dozor's own processes.
     check.fail("what", WHAT, what)
   end
+
   if opts ~= nil then return spawn_with(what, args, opts) end
   local pid, has_begun = core_spawn(what, args)
   if pid then return pid end
@@ -139,8 +148,10 @@ M.cast = core.cast
 --- Replies to a call. Any process may send the reply.
 function M.reply(from, value, extra)
   if extra ~= nil then check.fail("argument #3", "absent in reply(from, value)", extra) end
+
   local call = core_request.identified_calls[from]
   if call then call:on_reply(true, value) end
+
   local is_deferred = core.is_holding() and from ~= core.handled_from()
   if is_deferred and not (call and call.is_read) then ports.activation.note_deferred_reply() end
   return core.reply(from, value)
@@ -156,6 +167,7 @@ function M.reply_error(from, err, extra)
     check.fail("err", "a table with the string fields code and, optionally, message", err)
   end
   if not err.message then err = util.merge({ message = (err.code:gsub("_", " ")) }, err) end
+
   local call = core_request.identified_calls[from]
   if call then call:on_reply(false, err) end
   core.reply_error(from, err)
@@ -171,6 +183,7 @@ function M.reject(err)
     local advice = "use flow.fail in run, and error { final = true } in a step"
     errors.raise("bad_argument", "a workflow has no caller for dozor.reject; " .. advice)
   end
+
   if type(err) ~= "table" then error(err, 0) end
   local from = core.handled_from()
   if from then return M.reply_error(from, err) end
@@ -195,8 +208,10 @@ local id_prefix, id_count = nil, 0
 ---@return any reply
 function M.call(dest, msg, options, extra)
   if extra ~= nil then check.fail("argument #4", "absent in call(dest, msg, options)", extra) end
+
   local reply, given = core_call(dest, msg, options)
   if given then return reply end
+
   dest = to_address(dest)
   if given == false then
     if gate.pass() then return M.call(dest, msg, options) end
@@ -239,6 +254,7 @@ function M.address(name, id, ...)
   check_segment("name", name)
   if looks_like_pid(name) then core.check_name(name, "name") end -- raises
   check_segment("id", id)
+
   local address = paths.address(name, id)
   if select("#", ...) == 0 then return address end
   return nested_address(address, ...)
@@ -263,6 +279,7 @@ function M.cancel_alarm(name) return ports.activation.cancel_alarm(name) end
 function M.enqueue(address, msg, options)
   core.check_effect "dozor.enqueue"
   ports.activation.enqueue(to_address(address), msg, options)
+
   local attempt = next(core_request.attempts) and core_request.attempts[core.self()]
   if not attempt or options and options.id then return end
   local text = "the step '%s' enqueues a message in each attempt; use flow.queue, or give it { id = key }"
@@ -302,6 +319,7 @@ local function receive_matching(timeout_ms, match)
   gate.pass()
   local deadline = deadline_after(timeout_ms or "infinity")
   local last, number
+
   while true do
     local found, msg, at, its_number = look(last, number)
     while found do
@@ -309,6 +327,7 @@ local function receive_matching(timeout_ms, match)
       last, number = at, its_number
       found, msg, at, its_number = look(last, number)
     end
+
     if deadline and core.now() >= deadline then return nil, "timeout" end
     wait_message(remaining(deadline))
     received()
@@ -342,6 +361,7 @@ function M.receive(timeout_ms, match)
     if found == false or not received() then return nil, "timeout" end
     return take_or_wait(timeout_ms)
   end
+
   if timeout_ms ~= nil then check.time("timeout_ms", timeout_ms) end
   check.func("match", match)
   return receive_matching(timeout_ms, match)
@@ -354,6 +374,7 @@ end
 function M.await(fn, timeout_ms)
   check.func("fn", fn)
   if timeout_ms ~= nil then check.time("timeout_ms", timeout_ms) end
+
   local me, token = core.self(), core.await_token()
   local results, count
   fn(function(...)
@@ -361,6 +382,7 @@ function M.await(fn, timeout_ms)
     results, count = { ... }, select("#", ...)
     core.await_wake(me, token)
   end)
+
   if not results then
     core.await_park(token, timeout_ms)
     local _, err = pcall(result)
@@ -369,6 +391,7 @@ function M.await(fn, timeout_ms)
       error(err, 0)
     end
   end
+
   return unpack(results, 1, count)
 end
 
@@ -376,6 +399,7 @@ end
 ---@return dozor.Time timeout_ms
 local function check_call_all(dests, options)
   if type(to_address(dests)) ~= "table" then check.fail("dests", "a list of destinations", dests) end
+
   local has_options, default_ms = type(options) == "table", 5000
   for i = 1, table.maxn(dests) do
     local dest = to_address(dests[i])
@@ -383,6 +407,7 @@ local function check_call_all(dests, options)
     if is_address(dest) then default_ms = 15000 end
     if has_options then ports.address.check_options(options, dest) end
   end
+
   local timeout_ms = options
   if has_options then timeout_ms = options.timeout_ms end
   if timeout_ms == nil then return default_ms end
@@ -409,27 +434,33 @@ function M.call_all(dests, msg, options, extra)
   core.check_effect "dozor.call_all"
   local timeout_ms = check_call_all(dests, options)
   gate.pass()
+
   local replies, failures, deadline = {}, {}, deadline_after(timeout_ms)
   local left, is_called, me = table.maxn(dests), {}, M.self()
   local finish ---@type function
+
   for i = 1, left do
     if dests[i] == me then -- the caller cannot reply while it is waiting
       is_called[me] = true
       failures[me] = select(2, pcall(check.fail, "dest", "another process", me))
     end
   end
+
   local trace = core.trace()
   local lapsed_ms, generation = core.lapsed_ms()
+
   local function call_one(dest)
     core.set_trace(trace)
     if generation then core.guard_helper(generation) end -- so that its timeout runs as the caller's would
     local left_ms = remaining(deadline and deadline + math.max(core.lapsed_ms() - lapsed_ms, 0))
     local ok, reply = pcall(M.call, dest, msg, with_timeout(options, left_ms))
+
     local results = ok and replies or failures
     results[dest] = reply
     left = left - 1
     if left == 0 then finish() end
   end
+
   if left == 0 then return replies, failures end
   M.await(function(done)
     local helpers = {}
@@ -442,9 +473,11 @@ function M.call_all(dests, msg, options, extra)
         helpers[#helpers + 1] = spawn.hidden(function() call_one(dest) end)
       end
     end
+
     if left == 0 then return done() end
     core.describe_wait("call_all", helpers)
   end)
+
   for _, err in pairs(failures) do
     if err.code == "bad_message" and not err.is_reply then error(err, 0) end
   end
@@ -468,6 +501,7 @@ local function resolve(dest)
   if type(dest) ~= "table" or type(dest.name) ~= "string" or type(dest.node) ~= "string" then
     check.fail("dest", "a pid, a registered name or { name =, node = }", dest)
   end
+
   if core.send_control("info", dest, nil, 5000) == false then return nil end
   return core.result_sender()
 end
@@ -482,6 +516,7 @@ end
 
 local function wait_for_stop(dest, reason, timeout_ms)
   if core.send_control("stop", dest, reason, timeout_ms) == false then return true end
+
   local ok, err = pcall(result)
   if ok or err.code == "noproc" then return true end
   if err.code ~= "timeout" then error(err, 0) end
@@ -505,14 +540,17 @@ function M.stop(dest, reason, timeout_ms)
   if timeout_ms ~= nil then check.time("timeout_ms", timeout_ms) end
   core.check_effect "dozor.stop"
   gate.pass()
+
   local pid = resolve(dest)
   if pid == nil then return end
   if pid == core.self() then core.exit(reason) end
+
   if wait_for_stop(pid, reason, timeout_ms) then return end
   if timeout_ms == nil and is_supervisor(pid) then
     wait_for_stop(pid, reason, "infinity")
     return
   end
+
   core.kill(pid)
   wait_for_stop(pid, reason, 5000)
 end
@@ -522,8 +560,10 @@ end
 function M.kill(dest)
   core.check_effect "dozor.kill"
   gate.pass()
+
   local pid = resolve_reachable(dest)
   if pid == nil then return end
+
   core.kill(pid)
   core.check_exiting()
   if core.alive_local(pid) then pcall(core_request.without_flush, wait_for_stop, pid, "killed", 1000) end
@@ -551,6 +591,7 @@ local function with_global(info)
     local ok, name = pcall(global_name, info.pid)
     info.global = ok and name
   end
+
   info.global = info.global or nil
   info.pid, info.spawner, info.is_durable, info.sender_name = nil, nil, nil, nil
   return info
@@ -561,6 +602,7 @@ end
 ---@return dozor.ProcessInfo?
 function M.info(dest)
   if dest == core.self() then return with_global(core.own_info()) end
+
   local ok, info = pcall(core_request.without_flush, request_info, dest)
   if ok then return with_global(info) end
   if info.code == "noproc" or info.code == "noconnection" then return nil end

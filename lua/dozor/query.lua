@@ -47,6 +47,7 @@ local function check_values(argument, field, operator, value)
     if not saved_state.is_comparable(value) then fail_value(argument, field, VALUE, value) end
     return { value }
   end
+
   if not is_short_list(value, MAX_VALUES) then
     fail_value(argument, field, "a list of at most 1000 values", value)
   end
@@ -62,12 +63,14 @@ local function check_where(argument, where)
   if not is_short_list(where, MAX_CONDITIONS) then
     check.fail(argument, 'a list of at most 16 conditions, as in { { "status", "=", "open" } }', where)
   end
+
   local conditions = {}
   for i, condition in ipairs(where) do
     local at = ("%s[%d]"):format(argument, i)
     if type(condition) ~= "table" or table.maxn(condition) > 3 then
       check.fail(at, "a condition { field, operator, value }", condition)
     end
+
     local field, operator = saved_state.parse_field(at .. "[1]", condition[1]), condition[2]
     if not OPERATORS[operator] then check.fail(at .. "[2]", "one of =, <, <=, >, >= and in", operator) end
     local values = check_values(at .. "[3]", condition[1], operator, condition[3])
@@ -96,6 +99,7 @@ local function new_query(supervisor, conditions, timeout_ms)
       "in a cluster, a query requires a store that all nodes share, as supervisor.start_shared does"
     errors.raise("bad_argument", text, { call = "query" })
   end
+
   timeout_ms = timeout_ms == "infinity" and math.huge or timeout_ms or TIMEOUT_MS
   timeout_ms = math.max(1, math.ceil(math.min(timeout_ms, LONGEST_TIMEOUT_MS)))
   return { supervisor = paths.escape(supervisor), where = conditions, timeout_ms = timeout_ms }
@@ -123,6 +127,7 @@ local function position_of(cursor, order, query)
       return { key = paths.join(query.supervisor, list[2]), value = value }
     end
   end
+
   check.fail("options.after", "a cursor from a query with the same order_by and descending", cursor)
 end
 
@@ -131,6 +136,7 @@ end
 local function is_known(name, query)
   if shared_specs.get(name) or core.whereis_dest(name) then return true end
   if require("dozor.routing.shared_supervisor").find(name) then return true end
+
   local any_record = { supervisor = query.supervisor, where = {}, limit = 1, timeout_ms = query.timeout_ms }
   local page = store.query("query", any_record)
   return not page or page.rows[1] ~= nil
@@ -149,11 +155,13 @@ local function run_now(operation, name, query)
   for _, condition in ipairs(query.where) do
     query_fields.check_status_values(condition, name)
   end
+
   local result = store.query(operation, query)
   if not result then
     local text = ("the query of %s has not finished within %d ms"):format(name, query.timeout_ms)
     errors.raise("timeout", text, { timeout_ms = query.timeout_ms })
   end
+
   local is_empty = result.count == 0 or result.rows and not result.rows[1]
   if is_empty then -- a match proves that the fields are saved
     check_known(name, query)
@@ -177,24 +185,29 @@ function M.query(supervisor, options)
   options = check.options("options", options, OPTIONS)
   local where = options.where == nil and {} or check_where("options.where", options.where)
   local query = new_query(supervisor, where, options.timeout_ms)
+
   if options.order_by ~= nil then
     query.order_by = saved_state.parse_field("options.order_by", options.order_by)
   end
   check_paging(options)
   query.descending = options.descending
   query.limit = options.limit or DEFAULT_LIMIT
+
   local order = (options.descending and "-" or "+") .. (options.order_by or "")
   if options.after ~= nil then query.after = position_of(options.after, order, query) end
+
   local page, rows = run("query", supervisor, query), json.list {}
   for i, row in ipairs(page.rows) do
     local is_valid, saved = pcall(saved_state.decode, row.value)
     if not is_valid then errors.raise("bad_format", ("the saved state of %s is damaged"):format(row.key)) end
     rows[i] = { id = paths.last(row.key), version = saved.version, state = saved.fields }
+
     local workflow = type(saved.fields) == "table" and saved.fields.workflow
     if type(workflow) == "table" then -- rows are often passed on to clients
       workflow.dozor_run = nil
     end
   end
+
   return rows, page.has_more and cursor_of(order, rows[#rows], query) or nil
 end
 
@@ -211,14 +224,17 @@ end
 
 local function read_history(supervisor, id, query, options)
   local key, deadline = paths.join(query.supervisor, id), core.now() + query.timeout_ms
+
   local function read(...)
     local page = store.run_until({ "read_history", key, ... }, deadline)
     if page then return page end
+
     local cause = store.current_error()
     if cause then errors.raise("store_unavailable", cause) end
     local text = ("the history of %s was not read within %d ms"):format(key, query.timeout_ms)
     errors.raise("timeout", text, { timeout_ms = query.timeout_ms })
   end
+
   local rows, cursor = history_pages.read(read, options)
   if not rows[1] then check_known(supervisor, query) end
   return json.list(rows), cursor
@@ -234,6 +250,7 @@ function M.history(supervisor, id, options)
   options = check.options("options", options, HISTORY_OPTIONS)
   local query = new_query(supervisor, {}, options.timeout_ms)
   if type(id) ~= "string" or #id < 1 or #id > 255 then check.fail("id", "a string of 1 to 255 bytes", id) end
+
   check_paging(options)
   if options.after ~= nil and not util.is_integer(options.after, 0, store_operations.LAST_SEQ) then
     check.fail("options.after", "the seq of a row", options.after)
@@ -241,6 +258,7 @@ function M.history(supervisor, id, options)
   if options.since ~= nil and (type(options.since) ~= "number" or options.since ~= options.since) then
     check.fail("options.since", "milliseconds since 1970", options.since)
   end
+
   options = util.merge({ limit = DEFAULT_LIMIT }, options)
   return core_request.without_flush(read_history, supervisor, id, query, options)
 end

@@ -49,6 +49,7 @@ function M.remember(key, value)
   if kind ~= "string" and kind ~= "number" and kind ~= "boolean" then
     check.fail("value", "a string, a number or a boolean", value)
   end
+
   if core.simulated then open_notes():add({ key, value }, true) end
 end
 
@@ -64,10 +65,12 @@ end
 --- because a fault could end this node while it waits for the store.
 local function fail(number, why)
   if core.sim_phase() ~= "settled" then return core.sim_failed(number, why) end
+
   process.spawn(function() -- the first report ends the run, so this one matters only if the store hangs
     process.sleep(CAUSE_TIMEOUT_MS)
     core.sim_failed(number, why)
   end)
+
   local is_read, cause = pcall(ports.steps.describe_first)
   core.sim_failed(number, is_read and cause and ("%s\n  also, %s"):format(why, cause) or why)
 end
@@ -75,6 +78,7 @@ end
 local function run_check(number, fn)
   local ok, result, why = pcall(fn)
   if ok and result ~= false then return core.sim_held(number) end
+
   if not ok then why = result end
   if why == nil then why = "the check returned false" end
   fail(number, tostring(why))
@@ -100,6 +104,7 @@ function M.check(name, fn, options)
   for key in pairs(options or {}) do
     if not OPTIONS[key] then check.fail("options." .. tostring(key), "one of: always", key) end
   end
+
   if not core.simulated then return end
   local always = options ~= nil and options.always == true
   local number = core.sim_check(name)

@@ -52,6 +52,7 @@ local function raise(err)
   while type(cause) == "table" and cause.code == "child_start_failed" do
     cause, id = cause.cause, cause.child_id
   end
+
   if type(cause) == "table" and cause.code == "invalid_spec" and cause.durable then
     err = core.make_error("invalid_spec", cause.message, { field = cause.field, child_id = id })
   end
@@ -91,6 +92,7 @@ end
 --- first.
 local function as_shared(sup)
   if type(sup) ~= "string" or core.is_pid(sup) or core.whereis_dest(sup) then return end
+
   local shared_supervisor = require "dozor.routing.shared_supervisor"
   local found = shared_supervisor.find(sup)
   if found and found.kind == "units" then return shared_supervisor, found end
@@ -101,6 +103,7 @@ end
 local function as_any_shared(sup)
   if type(sup) ~= "string" or core.is_pid(sup) then return end
   if core.whereis_dest(sup) and not core.whereis_dest "$coordinator" then return end
+
   local shared_supervisor = require "dozor.routing.shared_supervisor"
   local found = shared_supervisor.find(sup)
   if found then return shared_supervisor, found end
@@ -111,6 +114,7 @@ end
 local function query_children(sup, code, value)
   local ok, reply = pcall(call_supervisor, sup, code, value)
   if ok then return reply end
+
   if reply.code == "supervisor_not_found" or reply.code == "call_failed" then -- it may have exited for a move
     local shared, found = as_any_shared(sup)
     if shared and shared.is_paused(found) then return nil, shared.pending_children(found) end
@@ -148,11 +152,13 @@ function M.start(spec, args)
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
+
   spec = specs.prepare(spec, name)
   if type(spec.name) == "string" and core.whereis_dest "$coordinator" and as_shared(spec.name) then
     local text = "the name %s is already in use by a shared supervisor (supervisor.start_shared)"
     errors.raise("name_taken", text:format(spec.name), { name = spec.name })
   end
+
   local ok, reply = events.pcall_as_starting(spawn_root, spec)
   local is_taken = not ok and reply.code == "name_taken" and reply.name == spec.name
   if is_taken and core.node_of(reply.owner) ~= core.node() then
@@ -177,6 +183,7 @@ local function resolve_spec(spec, args)
     spec = found
     note_script_spec(name)
   end
+
   if type(spec) ~= "table" then
     check.fail("spec", "a supervisor spec or the name of a registered one", spec)
   end
@@ -190,6 +197,7 @@ end
 function M.start_shared(spec, args)
   local name ---@type string?
   spec, name = resolve_spec(spec, args)
+
   events.assume_ready(math.huge)
   local ok, result = pcall(require("dozor.routing.shared_supervisor").start_shared, spec, name)
   events.assume_ready()
@@ -205,11 +213,13 @@ function M.stop(sup, reason)
   if sup == nil then check.fail("supervisor", "a pid, a name or { name =, node = }", sup) end
   if reason == nil then reason = "normal" end
   if is_other_process(sup) then not_found(sup) end
+
   if type(sup) == "string" and not core.is_pid(sup) then
     local info = process.info(sup)
     local found = (not info or info.supervisor) and require("dozor.routing.shared_supervisor").find(sup)
     if found then return require("dozor.routing.shared_supervisor").stop(found) end
   end
+
   process.stop(sup, reason, "infinity")
 end
 
@@ -229,6 +239,7 @@ function M.update(root, spec, args)
   if stats.is_local_supervisor or stats.path:find "/" then
     errors.raise("bad_argument", "only a root supervisor can be updated; pass the root, with its whole spec")
   end
+
   local ok, err = pcall(require("dozor.planned.update").request, root, options) ---@type boolean, any
   if ok then return end
   if not here and err.code == "bad_message" then fail_not_sendable(err) end
@@ -253,8 +264,10 @@ function M.start_child(sup, child)
   check_child(sup, child)
   local value, here = specs.flatten(child or {}), is_here(sup)
   if is_child_spec(value) then value = specs.prepare_child(value) end
+
   local shared, found = as_shared(sup)
   if shared then return shared.start_child(found, value) end
+
   local ok, reply = pcall(call_supervisor, sup, core_request.START_CHILD, value, here)
   if ok then return reply[1], reply[2] end
   if not here and type(reply) == "table" and reply.code == "bad_message" then fail_not_sendable(reply) end
@@ -300,6 +313,7 @@ end
 function M.restart_child(sup, id, node)
   check_id(id)
   if node ~= nil then check.text("node", node) end
+
   local shared, found = as_shared(sup)
   if shared then return shared.restart_child(found, id, node) end
   return call_supervisor(sup, core_request.RESTART_CHILD, node and { id = id, node = node } or id)
@@ -329,6 +343,7 @@ local function check_record(sup, id, pid)
   local name = child and child.spec.behavior
   local behavior = type(name) == "string" and (core.describe_native(name) or behaviors.get(name))
   if type(behavior) ~= "table" or not behavior.durable then return end
+
   local key = paths.join(M.stats(sup).path, id)
   local ok, refusal = pcall(require("dozor.durable.activation").refusal_of, pid, key, name, behavior)
   if ok and refusal then error(not_running(id, refusal), 0) end
@@ -354,8 +369,10 @@ function M.ensure_child(sup, id, child)
   if not paths.is_id(id) then check.fail("id", "a string of at most 255 bytes with no NUL bytes", id) end
   check_child(sup, child)
   local with = child and child_with_id(id, child)
+
   local shared, found = as_shared(sup)
   if shared then return shared.ensure_child(found, id, with) end
+
   local here = is_here(sup)
   local ok, reply =
     pcall(call_supervisor, sup, core_request.START_CHILD, { ensure = id, with = with or { id } }, here)
@@ -363,6 +380,7 @@ function M.ensure_child(sup, id, child)
     check_record(sup, id, reply[1])
     return reply[1], true
   end
+
   if not here and type(reply) == "table" and reply.code == "bad_message" then fail_not_sendable(reply) end
   if type(reply) ~= "table" or reply.code ~= "duplicate_child" then error(reply, 0) end
   return reply.pid or pid_of(sup, id), false
@@ -380,6 +398,7 @@ end
 --- caller, for example through a link. The caller itself requests the stop, so that a deadlock is detected.
 local function terminate_and_erase(sup, id, child_path, node)
   local erase = require("dozor.routing.shared_supervisor").erase
+
   local function terminate()
     local ok, err = pcall(call_supervisor, sup, core_request.TERMINATE_CHILD, id)
     if not ok and err.code ~= "child_not_found" then error(err, 0) end
@@ -413,6 +432,7 @@ end
 ---@return integer? messages how many durable messages are waiting for a child of a shared supervisor
 function M.forget_child(sup, id)
   check_id(id)
+
   local shared, found = as_shared(sup)
   if shared then
     local name = assert(found).name
@@ -458,6 +478,7 @@ function M.children(sup, opts)
   if opts.status ~= nil and not IS_STATUS[opts.status] then
     check.fail("status", "one of " .. table.concat(STATUSES, ", "), opts.status)
   end
+
   local after, left, all = opts.after or 0, opts.limit or math.huge, {}
   local shared, found = as_shared(sup)
   if shared then
@@ -471,6 +492,7 @@ function M.children(sup, opts)
     end
     return all
   end
+
   repeat
     local limit = math.min(left, PAGE)
     local query = { after = after, limit = limit, status = opts.status }
@@ -479,6 +501,7 @@ function M.children(sup, opts)
       local listed = (opts.status or "pending") == "pending" and pending or {}
       page = table.move(listed, after + 1, math.min(#listed, after + limit), 1, {})
     end
+
     util.append(all, page)
     after, left = after + limit, left - limit
   until #page < PAGE or left == 0
@@ -491,6 +514,7 @@ end
 ---@return dozor.ChildRecord?
 function M.child(sup, id)
   check_id(id)
+
   local shared, found = as_shared(sup)
   local child, pending
   if shared then

@@ -42,10 +42,12 @@ end
 local function difference(a, b, path)
   if a == b or (a ~= a and b ~= b) then return nil end
   if type(a) ~= "table" or type(b) ~= "table" then return path end
+
   local keys = printer.keys(a)
   for key in pairs(b) do
     if a[key] == nil then keys[#keys + 1] = key end
   end
+
   for _, key in ipairs(keys) do
     local step = type(key) == "string" and "." .. key or ("[%s]"):format(printer.show(key))
     local found = difference(a[key], b[key], path .. step)
@@ -61,6 +63,7 @@ end
 function M.equal(got, expected)
   local at = difference(got, expected, "")
   if not at then return end
+
   local where = at == "" and "" or "\nfirst difference at " .. at
   fail(("expected  %s\ngot       %s%s"):format(printer.show(expected), printer.show(got), where))
 end
@@ -72,6 +75,7 @@ end
 function M.raises(expected, fn, ...)
   check.text("expected", expected)
   check.func("fn", fn)
+
   local ok, err = pcall(fn, ...)
   if ok then fail(("expected  an error with %s\ngot       none"):format(printer.show(expected))) end
   if not tostring(err):find(expected, 1, true) then
@@ -86,6 +90,7 @@ end
 ---@return any
 function M.eventually(fn, timeout_ms)
   check.func("fn", fn)
+
   local ends = core.now() + (timeout_ms or EVENTUALLY_MS)
   while true do
     local value = fn()
@@ -104,6 +109,7 @@ function M.expect_crash(text)
   if not core.expect_crash(text) then
     error("expect_crash works only under `dozor test` and `dozor sim`", 2)
   end
+
   local runner = package.loaded["dozor.testing.runner"]
   if runner then runner.note_expected_crash(text) end
 end
@@ -185,6 +191,7 @@ function M.crash_node(node_id)
   need_simulator()
   local number = tonumber(tostring(node_id):match "^node%-(%d)@")
   if not number or number < 2 then check.fail("node_id", "a node returned by start_node()", node_id) end
+
   core.sim_power(number - 1, false)
   M.eventually(function() return not record(number) end)
 end
@@ -200,6 +207,7 @@ local function parse_target(request, target)
   local path, query = target:match "^([^?#]*)%??([^#]*)"
   request.path = path == "" and "/" or unescaped(path)
   request.raw_path = path:find "%%" and path or nil
+
   request.query = {}
   for name, value in query:gsub("+", " "):gmatch "([^&=]+)=?([^&]*)" do
     request.query[unescaped(name)] = unescaped(value)
@@ -236,6 +244,7 @@ local function response_of(reply)
   if type(reply) == "string" then reply = { body = reply } end
   if type(reply) ~= "table" then check.fail("the result of handler", "a table or a string", reply) end
   if not is_response(reply) then reply = { json = reply } end
+
   local headers, body = lower_headers(reply.headers), reply.json
   if body == nil and type(reply.body) == "table" then body = reply.body end
   if body ~= nil then
@@ -293,6 +302,7 @@ local function write_request(line, options)
   if options.body ~= nil and (type(options.body) ~= "string" or options.json ~= nil) then
     check.fail("options.body", "a string, or omitted when options.json is set", options.body)
   end
+
   local headers, body = http_client.read_headers(options.headers), options.body or ""
   if options.json ~= nil then
     headers["content-type"] = headers["content-type"] or "application/json"
@@ -300,6 +310,7 @@ local function write_request(line, options)
   end
   headers.host = headers.host or "127.0.0.1"
   headers["content-length"] = body ~= "" and #body or nil
+
   local lines = { util.percent_encode(line, "[\128-\255]") .. " HTTP/1.1" }
   for _, name in ipairs(util.sorted_keys(headers)) do
     lines[#lines + 1] = name .. ": " .. headers[name]
@@ -321,6 +332,7 @@ local function call_handler(behavior, message, options)
   local args = util.append({}, options.args or {})
   args[#args + 1] = { pid = process.self(), peer = "127.0.0.1:1" }
   local connection = process.spawn(behavior, args)
+
   local ok, reply = pcall(process.call, connection, message, options.timeout_ms or EVENTUALLY_MS)
   if not ok and reply.code == "timeout" and not core.is_refusal(reply) then
     process.kill(connection)
@@ -338,14 +350,19 @@ function M.request(behavior, request, options)
   check.text("behavior", behavior)
   options = check.options("options", options, REQUEST_OPTIONS)
   local decode = http_json.decoder("options.keep_nulls", options.keep_nulls)
+
   local bytes = write_request(request, options)
   local is_router = http_json.routers[behaviors.get(behavior).handle_call] ~= nil
+
   local function respond(ok, reply) return core.http_respond(bytes, is_router, core.pack(reply), not ok) end
+
   local own_trace = core.trace()
   local message, is_refusal = core.http_parse(bytes, is_router)
   if is_refusal then return read_response(respond(true, message), decode) end
+
   local connection, ok, reply = call_handler(behavior, message, options)
   core.set_trace(own_trace)
+
   local response, is_open = respond(ok, reply)
   if not is_open then pcall(process.stop, connection) end -- it may have crashed
   return read_response(response, decode)
@@ -379,9 +396,11 @@ function M.websocket(behavior, request, options)
     check.fail("request", 'GET and a path, as in "GET /live"', request)
   end
   if not behaviors.has(behavior) then behaviors.not_found(behavior) end
+
   local upgrade = write_request(request, { headers = upgrade_headers(options) })
   local open = require("dozor.http.test_socket").open
   local bytes, socket = open(behavior, options.args or {}, upgrade, options.timeout_ms or EVENTUALLY_MS)
+
   local response = read_response(bytes, core.json_decode_omitting_nulls)
   if socket then
     socket.protocol = response.headers["sec-websocket-protocol"] --[[@as string?]]
@@ -393,6 +412,7 @@ return setmetatable(M, {
   __call = function(_, name, fn)
     check.text("name", name)
     check.func("fn", fn)
+
     local runner = package.loaded["dozor.testing.runner"]
     if not runner then error("test files must be run with `dozor test`", 2) end
     runner.collect(name, fn)

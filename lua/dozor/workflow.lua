@@ -49,8 +49,10 @@ function handle.start(turn, request)
   if turn.workflow.status then return nil end
   local err = driver.set_state(turn, replays.initial_state(turn.definition, request.value))
   if err then return err end
+
   turn.run.trace = core.trace()
   if not turn.run.trace then driver.begin_trace(turn) end
+
   local key = crypto.hex_encode(crypto.random_bytes(16))
   local origin = { key = key, version = turn.definition.version, parent = request.parent }
   machine.start(turn, request.value, origin)
@@ -66,6 +68,7 @@ function handle.signal(turn, request, sent_at)
     local text = "the signal's value is %d bytes, and does not fit beside the state, whose limit is 720 KiB"
     return { code = "too_large", message = text:format(request.bytes) }
   end
+
   local err = machine.signal(turn, request, sent_at, is_enqueued)
   if err and is_enqueued then turn.runtime.has_postponed = true end
   return err
@@ -76,11 +79,14 @@ function handle.cancel(turn, _, sent_at) return machine.cancel(turn, sent_at) en
 function handle.retry(turn)
   if not turn.workflow.status then return NOT_STARTED end
   if machine.is_unfinished(turn.workflow) then return machine.retry_now(turn) end
+
   local err = machine.retry_error(turn.workflow)
   if err then return err end
+
   local rows = driver.read_rows(turn)
   err = retention.retry_error(turn, rows)
   if err then return err end
+
   local saved = journals.of(assert(rows)).steps
   return machine.reopen(turn, saved[#saved])
 end
@@ -94,6 +100,7 @@ function handle.expire() end
 local function task_of_child(run, child)
   local step = run.step
   if not (step and step.supervisor) then return nil end
+
   local task = steps.find_task(step, step.items and tonumber(child:match "^.*%-(%d+)$") or 1)
   local address = task and process.address(step.supervisor, steps.key_of(run, task.index))
   if address and paths.of_address(address) == child then return task end
@@ -111,6 +118,7 @@ end
 local function read_internal(definition, workflow, message)
   local kind, sender = message[INTERNAL], turns.sender(activations.current())
   if kind == "abort" or kind == "expire" then return { operation = kind } end
+
   if sender and kind == "outcome" then
     return { operation = "outcome", sender = sender, outcome = message }
   end
@@ -123,6 +131,7 @@ local function read_internal(definition, workflow, message)
     local can_cancel = definition.is_cancellable and workflow and machine.is_unfinished(workflow)
     return { operation = can_cancel and workflow.parent == sender and "cancel" or "get" }
   end
+
   if sender then -- the message stays in the queue
     return nil, { code = "saved_by_newer", message = "this message needs a newer version of dozor" }
   end
@@ -144,6 +153,7 @@ end
 local function change(definition, state, request, sent_at)
   local turn, operation = driver.begin(definition, state), request.operation
   if (operation == "abort" or operation == "expire") and not turn.workflow.status then return NOT_STARTED end
+
   local err = handle[operation](turn, request, sent_at or turn.now)
   if err then return err end
   if turn.actions[1] or ALWAYS_FINISHES[operation] then driver.finish(turn) end
@@ -152,12 +162,14 @@ end
 local function defer(state, request, from)
   local caller = { from = from, operation = request.operation, field = request.name }
   if driver.try_reply(state, caller) then return process.NOREPLY end
+
   local runtime, waiting = getmetatable(state), {}
   for _, other in ipairs(runtime.callers) do
     if process.is_waiting(other.from) then table.insert(waiting, other) end
   end
   table.insert(waiting, caller)
   runtime.callers = waiting
+
   request_ids.defer_read(from)
   return process.NOREPLY
 end
@@ -180,12 +192,15 @@ end
 local function on_call(definition, message, state, from)
   local request, err = read(definition, state, message)
   if not request then return refuse(refusals.of_schema(assert(err))) end
+
   local operation = request.operation
   if operation ~= "start" and not (state.workflow and state.workflow.status) then
     return refuse(NOT_STARTED)
   end
+
   if operation == "get" then return driver.view_of(state) end
   if READS[operation] then return defer(state, request, from) end
+
   err = change(definition, state, request, turns.of(activations.current()).called_at)
   if err then return refuse(err) end
   return true -- a reply is saved with its request id, and must not keep a copy of the state after "forget"
@@ -199,9 +214,11 @@ local function on_cast(definition, message, state, delivery)
     err = change(definition, state, request, sent_at)
   end
   if not err then return end
+
   if IS_OBSOLETE[err.code] then
     return log.warn("a workflow has ignored a message", { reason = err.message })
   end
+
   local is_for_new_code = delivery and core.sim_is_deploying()
   if err.code == "unhandled_call" and not is_for_new_code then diagnostics.report(err.message) end
   refuse(err)
@@ -211,6 +228,7 @@ local function on_alarm(definition, state)
   local turn = driver.begin(definition, state)
   turn.expires_until = turn.run.wake_at
   retention.redact_page(turn)
+
   if not turn.workflow.status and turn.now >= (turn.run.forget_at or 0) then
     driver.load_journal(turn)
     steps.act(
@@ -220,6 +238,7 @@ local function on_alarm(definition, state)
     )
     turn.run.forgets_at_end = true
   end
+
   driver.finish(turn)
 end
 
@@ -242,6 +261,7 @@ end
 local function on_restored(definition, state)
   local workflow, activation, now = state.workflow, activations.current(), core.wall_ms()
   if not workflow then return end
+
   local alarm = alarms.find(activation, driver.ALARM)
   local run = workflow.dozor_run
   local keep_ms = machine.HAS_ENDED[workflow.status] and definition.keep_ms or nil
@@ -253,6 +273,7 @@ local function on_restored(definition, state)
   elseif alarm then
     return
   end
+
   driver.set_alarm(activation, workflow)
 end
 
@@ -263,6 +284,7 @@ local function init()
       "a workflow needs a supervisor, such as supervisor.start_shared { child_template = ... }"
     )
   end
+
   process.trap_exit(true)
   return driver.new_state()
 end
@@ -274,6 +296,7 @@ local function describe_operations(definition, given)
     local rule = given.signals and given.signals[name]
     described[name] = { accepts = rule ~= true and rule or nil }
   end
+
   described.start.accepts = given.input
   if not definition.is_cancellable then described.cancel = nil end
   return described
@@ -284,6 +307,7 @@ end
 return function(definition)
   local checked = definitions.new(definition)
   local function is_ordered_here(message) return is_ordered(checked, message) end
+
   return {
     [behaviors.WORKFLOW] = checked,
     [behaviors.ENTITY] = {

@@ -61,6 +61,7 @@ end
 local function note_renewal(state, request, result)
   local operation, last = request.operation, state.renewal
   if operation[1] == "expire" then return end
+
   local is_renewed = operation[1] == "renew" and result and result.renewed
   state.renewal = nil
   if is_renewed and request.from and operation[5] then
@@ -77,12 +78,15 @@ local function finish(state, slot, reply)
   local request, idle_ms = slot.request, ROLES[state.role].idle_ms
   slot.request = nil
   slot.timer:stop()
+
   if request and request.from then connection.give_results(request.from, request.pid, reply) end
   if request and state.role == "leases" then note_renewal(state, request, reply[1]) end
+
   if state.renewal then
     slot.timer:start(state.renewal.terms.after_ms, 0, function() repeat_renewal(state, slot) end)
   end
   if idle_ms and slot.agent then slot.timer:start(idle_ms, 0, function() close_agent(slot) end) end
+
   take_next(state, slot)
 end
 
@@ -105,6 +109,7 @@ end
 local function on_frame(state, slot, value)
   if slot.agent.is_ready then return finish(state, slot, value) end
   if value ~= true then return drop_agent(state, slot, value.message, value.fatal) end
+
   slot.agent.is_ready = true
   send(state, slot)
 end
@@ -115,6 +120,7 @@ function start_agent(state, slot)
   settings.lease = state.lease
   local ok, pipe, kill = pcall(location.start_agent, settings)
   if not ok then return finish(state, slot, { message = pipe.message or tostring(pipe) }) end
+
   local agent, input = { pipe = pipe, kill = kill, started_ms = core.now() }, buffer.new()
   slot.agent = agent
   pipe:read_start(function(failure, part)
@@ -122,6 +128,7 @@ function start_agent(state, slot)
     if failure or not part then
       return drop_agent(state, slot, ("the agent for %s has exited"):format(state.role))
     end
+
     input:put(part)
     for bytes in frame.next, input do
       if slot.agent == agent then on_frame(state, slot, frame.decode(bytes)) end
@@ -131,6 +138,7 @@ end
 
 local function on_timeout(state, slot)
   local cause = ("the store has not responded for %g s"):format(slot.request.timeout_ms / 1000)
+  -- An agent that is still connecting is kept until CONNECT_MS; only the request fails.
   if slot.agent.is_ready or core.now() - slot.agent.started_ms > CONNECT_MS then
     return drop_agent(state, slot, cause)
   end
@@ -167,9 +175,11 @@ end
 ---@param request { operation: any[], timeout_ms: integer, pid: dozor.Pid, piece: integer?, from: any }
 function M.handle_call(request, state, from)
   if request.piece then return connection.piece { piece = request.piece, pid = request.pid } end
+
   request.from = from
   state.last = state.last + 1
   state.waiting[state.last] = request
+
   for _, slot in ipairs(state.slots) do
     take_next(state, slot)
   end

@@ -16,11 +16,14 @@ function M.follow(database_ms, sent_at)
   local uncertainty_ms = (core.boot_ms() - sent_at) / 2
   local measured_ms = math.floor(database_ms + uncertainty_ms - core.local_wall_ms())
   local function is_plausible(ms) return math.abs(measured_ms - ms) <= TOLERANCE_MS + uncertainty_ms end
+
   local offset_ms = runtime_settings.get "wall_offset_ms" or 0
   if is_plausible(offset_ms) then return core.set_wall_offset(offset_ms) end
+
   offset_ms = is_plausible(0) and 0 or measured_ms
   core.set_wall_offset(offset_ms)
   runtime_settings.set("wall_offset_ms", offset_ms)
+
   if offset_ms == 0 then return log.info "this node's clock agrees with the database's again" end
   local text = "this node's clock is %.1f s %s the database's; alarms and workflows follow the database"
   log.warn(text:format(math.abs(offset_ms) / 1000, offset_ms > 0 and "behind" or "ahead of"))

@@ -19,9 +19,11 @@ function M.check_save(last_seqs, save, previous_id)
   if not save.value and (change or previous_id) and not (change and change.is_retired) then
     fail("%s has a history, but no state", save.key)
   end
+
   if not change then return end
   if previous_id and previous_id ~= change.id then fail("%s has abandoned its history", save.key) end
   if change.is_retired then return end
+
   local first, expected = change.last_seq - #change.rows + 1, (last_seqs[change.id] or 0) + 1
   if first < expected then fail("the history of %s has the row %d twice", save.key, first) end
   if first > expected then fail("the history of %s lacks the row %d", save.key, expected) end

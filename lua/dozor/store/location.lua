@@ -78,6 +78,7 @@ function M.settings()
   util.merge(settings, M.expected_id() or {})
   settings.timeline = runtime_settings.get "store_timeline"
   if settings.url then return settings end
+
   settings.path = (M.shared_file() or M.directory() .. "/" .. M.file_name()) .. ".db"
   settings.shared = M.shared()
   if not settings.shared then
@@ -86,6 +87,7 @@ function M.settings()
     settings.user =
       { id = core.node(), listed = core.configured_nodes and core.unpack(core.configured_nodes) or {} }
   end
+
   return settings
 end
 
@@ -94,6 +96,7 @@ local function check_outside_release(uv, dir)
   local config = core.configured_start and core.unpack(core.configured_start).path
   local project = config and config:match "^(.*)/" or core.script_dir or "."
   if dir ~= project .. "/dozor-state" or not uv.fs_readlink(project) or uv.fs_readlink(dir) then return end
+
   local text = "%s: the store would be left behind when the link %s is switched to another release; name a "
     .. "directory outside the project with --store or host.store, and move any saved state there"
   error({ message = text:format(dir, project), fatal = true }, 0)
@@ -102,6 +105,7 @@ end
 local function make_directory(uv, dir)
   check_outside_release(uv, dir)
   if uv.fs_stat(dir) then return end
+
   local ok, err = uv.fs_mkdir(dir, 448) -- rwx for the owner
   if ok and dir ~= core.store then log.info("created the state directory", { store = dir }) end
   if not ok and not uv.fs_stat(dir) then error({ message = dir .. ": " .. err, fatal = true }, 0) end
@@ -135,6 +139,7 @@ local function log_lines(pipe, on_end)
     for line in lines:gmatch "[^\n]+" do
       log.warn("store: " .. line)
     end
+
     if part then return end
     pipe:close()
     on_end()
@@ -156,22 +161,27 @@ end
 function M.start_agent(settings)
   local uv = require "dozor.uv"
   if settings.path then make_directory(uv, settings.path:match "^(.+)/" or ".") end
+
   local running, program = own_agents(), core.agent or "dozor"
   local pipe, its_pipe = socket_pair(uv, true)
   local output, its_output = socket_pair(uv, false)
   local pid, err = core.agent_spawn(program, its_pipe, its_output)
   uv.fs_close(its_pipe)
   uv.fs_close(its_output)
+
   if not pid then
     pipe:close()
     output:close()
     error({ message = ("cannot start '%s agent': %s"):format(program, err), fatal = true }, 0)
   end
+
   local function kill()
     if running[pid] and core.agent_stop(pid, true) then running[pid] = nil end
   end
+
   running[pid] = true
   log_lines(output, kill)
+
   settings.host_pid = uv.os_getpid()
   pipe:write(frame.encode(settings))
   return pipe, kill

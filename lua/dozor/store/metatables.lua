@@ -19,6 +19,7 @@ local function shape_of(value, shapes)
   if shapes[value] ~= nil then return shapes[value] end
   local metatable = metatable_of(value)
   if not metatable and next(value) == nil then return false end -- most are, and would make `shapes` grow
+
   shapes[value] = false -- a cycle ends here
   local shape = metatable and { metatable = metatable } or false
   for key, field in next, value do
@@ -29,6 +30,7 @@ local function shape_of(value, shapes)
       shape[#shape + 1] = inner
     end
   end
+
   shapes[value] = shape
   return shape
 end
@@ -56,9 +58,11 @@ end
 ---@return integer
 local function maintain(shape, value)
   if type(value) ~= "table" then return 0 end
+
   local count, initial, metatable = 0, shape.metatable, metatable_of(value)
   if initial == LIST and not metatable then set_metatable(value, LIST) end
   if rawequal(metatable, initial) and is_custom(metatable) then count = 1 end
+
   for i = 1, #shape, 2 do
     count = count + maintain(shape[i + 1], rawget(value, shape[i]))
   end
@@ -89,6 +93,7 @@ end
 ---@param report fun(loss: dozor.store.Loss)
 function M.find_losses(shape, value, report)
   local first_places = {}
+
   local function visit(node, current, place)
     local first = first_places[current]
     if first then
@@ -98,14 +103,17 @@ function M.find_losses(shape, value, report)
       return report { path = first.path, field = first.field, twin = place.path }
     end
     first_places[current] = place
+
     local metatable = metatable_of(current)
     if is_custom(metatable) and not (node and rawequal(node.metatable, metatable)) then report(place) end
+
     for key, inner in next, current do
       if type(inner) == "table" then
         visit(shape_at(node, key), inner, { path = path_to(place.path, key), field = place.field or key })
       end
     end
   end
+
   visit(shape, value, { path = "state" })
 end
 

@@ -22,9 +22,11 @@ local function fail(text, ...) core.sim_failed(core.sim_check(NAME), text:format
 
 local function add(self, receiver, sender, id, at)
   if self.messages[id] then return fail("%s has enqueued the message %s twice", sender, id) end
+
   local name = sender .. "\0" .. receiver
   local stream = self.streams[name] or { first = 1 }
   self.streams[name] = stream
+
   self.messages[id] = { id = id, receiver = receiver, sender = sender, stream = stream, at = at }
   stream[#stream + 1] = self.messages[id]
 end
@@ -35,10 +37,12 @@ local function remove(self, save, id)
     return fail("%s has handled a message that was never enqueued for it", save.key)
   end
   if message.is_gone then return fail("%s has handled a message of %s twice", save.key, message.sender) end
+
   local stream = message.stream
   if stream[stream.first] ~= message and not save.discards then
     fail("%s has handled a message of %s before an earlier one", save.key, message.sender)
   end
+
   message.is_gone = true
   while stream[stream.first] and stream[stream.first].is_gone do
     stream.first = stream.first + 1
@@ -50,11 +54,13 @@ function M:note_save(save)
   for i = 1, save.handled and #save.handled or 0, 2 do
     remove(self, save, save.handled[i + 1])
   end
+
   for _, parking in ipairs(save.parked or {}) do
     local message = self.messages[parking.id] or {}
     message.retry_at = parking.retry_at
     message.misdirection = parking.misdirected_at and parking
   end
+
   for i = 1, save.sent and #save.sent or 0, 3 do
     add(self, save.sent[i], save.key, save.sent[i + 1], save.at)
   end
@@ -69,6 +75,7 @@ local function problem_of(message)
   if misdirection and misdirection.misdirected_at > core.wall_ms() - RECENT_MS then
     return ("%s cannot receive its messages: %s"):format(message.receiver, misdirection.cause)
   end
+
   if math.max(message.at, message.retry_at or 0) < core.wall_ms() - OVERDUE_MS then
     return ("%s has not handled a message of %s"):format(message.receiver, message.sender)
   end
@@ -79,10 +86,12 @@ local function watch(self, catch_up)
     process.sleep(CHECK_MS)
     if core.sim_phase() == "settled" then
       catch_up()
+
       local problems = {}
       for _, stream in pairs(self.streams) do
         problems[#problems + 1] = stream[stream.first] and problem_of(stream[stream.first])
       end
+
       table.sort(problems) -- so that every run of a seed reports the same one
       if problems[1] then return fail("%s", problems[1]) end
     end

@@ -60,15 +60,18 @@ local function check_indexes(what, behavior)
   local indexes, argument = behavior.indexes, what .. ": indexes"
   local expected = 'a list of at most 16 indexes, as in { { "customer", "created" } }'
   if type(indexes) ~= "table" then check.fail(argument, expected, indexes) end
+
   local is_saved = behavior.durable ~= true and util.set_of(behavior.durable)
   for i, names in pairs(indexes) do
     if not util.is_integer(i, 1, math.min(#indexes, MAX_INDEXES)) then
       check.fail(argument, expected, indexes)
     end
+
     local at = ("%s[%d]"):format(argument, i)
     if not is_list_of_names(names) or #names > MAX_INDEX_FIELDS then
       check.fail(at, "a list of 1 to 3 field names", names)
     end
+
     for j, name in ipairs(names) do
       local field_at = ("%s[%d]"):format(at, j)
       local field = M.parse_field(field_at, name)[1]
@@ -87,6 +90,7 @@ function M.check_history(argument, options)
     check.fail(argument, "a table with the optional fields keep_ms, except and redact", options)
   end
   check.options(argument, options, HISTORY_OPTIONS)
+
   if options.keep_ms ~= nil then check.time(argument .. ".keep_ms", options.keep_ms) end
   for _, name in ipairs { "except", "redact" } do
     local list = options[name]
@@ -103,6 +107,7 @@ local function check_checkpoints(argument, behavior)
   if not util.is_integer(period_ms, 1, MAX_CHECKPOINT_MS) then
     check.fail(argument, ("a whole number of milliseconds from 1 to %d"):format(MAX_CHECKPOINT_MS), period_ms)
   end
+
   if behavior.durable == nil then
     check.fail(argument, "absent unless the behaviour has `durable`", period_ms)
   end
@@ -121,17 +126,21 @@ function M.check(what, behavior)
     local text = ("%s: %s must be %s, got a %s"):format(what, field, expected, got)
     errors.raise("bad_argument", text, { argument = field, expected = expected, got = got })
   end
+
   if type(behavior.checkpoint_ms) == "number" then check_checkpoints(what .. ": checkpoint_ms", behavior) end
   local is_entity = behavior[behaviors.ENTITY] ~= nil -- which may have no saved field
   if not is_entity and behavior.durable ~= true and not is_list_of_names(behavior.durable) then
     fail_wrong_type("durable", "true or a list of the state's fields")
   end
+
   if behavior.indexes ~= nil then check_indexes(what, behavior) end
   if behaviors.has_history(behavior) then
     M.check_history(what .. ": history", behavior.history)
     redaction.publish_names(behavior.history.redact)
   end
+
   local version = behavior.version
+  -- A number minus itself is 0 unless it is infinite or NaN.
   if type(version) == "number" and version - version ~= 0 then
     fail_wrong_type("version", "a finite number")
   end
@@ -178,6 +187,7 @@ function M.field_of(state, field)
   if M.is_comparable(state) then return state end
 end
 
+--- The byte 148 begins a MessagePack array of four items. The saved fields follow as the fourth.
 local function head_of(name, version, known) return "\148" .. pack(name) .. pack(version) .. pack(known) end
 
 ---@param saved dozor.store.Saved
@@ -198,6 +208,7 @@ function M.refusal(key, saved, name, behavior)
       "%s was saved by the behaviour '%s', not '%s'; see `dozor state adopt` and `dozor state forget`"
     return { code = "saved_by_another_behavior", message = text:format(key, saved.behavior, name) }
   end
+
   local version = behavior.version or 1
   if saved.version <= version then return end
   local text = "%s was saved by version %s of the behaviour, but this node has version %s"
@@ -210,12 +221,14 @@ end
 ---@return dozor.store.Saved
 function M.upgrade(saved, behavior, needs_table)
   if saved.version >= (behavior.version or 1) then return saved end
+
   local upgraded = behavior.upgrade and behavior.upgrade(saved.fields, saved.version)
   if needs_table and upgraded ~= nil and type(upgraded) ~= "table" then
     local fn = debug.getinfo(behavior.upgrade, "S")
     local text = "%s:%d: upgrade returned a %s, but the state is a table; return a table or nothing"
     error(text:format(fn.short_src, fn.linedefined, type(upgraded)), 0)
   end
+
   if upgraded ~= nil then saved.fields = upgraded end
   saved.is_upgraded = true
   return saved
@@ -238,6 +251,7 @@ local function compile_pick(names)
   for i, name in ipairs(names) do
     copies[i] = ("picked[%q] = state[%q]"):format(name, name)
   end
+
   local source = ("return function(state, picked) %s end"):format(table.concat(copies, " "))
   return setfenv(assert(loadstring(source, "=[dozor]/(durable fields)")), getfenv(1))()
 end
@@ -249,6 +263,7 @@ function M.layout(name, behavior)
   local names = behavior.durable ~= true and behavior.durable or nil
   local head = head_of(name, behavior.version or 1, names or {})
   local layout = { head = head, names = names, watch = state_diagnostics.new(name, behavior) }
+
   layout.is_durable = names and util.set_of(names)
   layout.picked = names and {}
   layout.pick = names and compile_pick(names)
@@ -272,6 +287,7 @@ function M.value(layout, state)
   local saved, shape, watch = saved_part(layout, state), layout.shape, layout.watch
   local restorable = shape and metatables.maintain(shape, saved) or 0
   local value, metatable_count, has_repeated_table = pack_state(saved, layout.head)
+
   if metatable_count > restorable or has_repeated_table then
     state_diagnostics.report_losses(watch, shape, saved)
   end
@@ -281,6 +297,7 @@ end
 
 local function largest_field(layout, state)
   if type(state) ~= "table" then return nil end
+
   local largest, most = nil, 0
   for field, value in pairs(layout.picked or state) do
     local bytes = core.stored_size(pack(value))
@@ -298,6 +315,7 @@ end
 ---@param has_warned? boolean
 function M.check_size(key, layout, state, value, previous, has_warned)
   if #value <= ALWAYS_FITS_BYTES then return has_warned end
+
   local bytes = core.stored_size(value)
   if bytes > MAX_BYTES and bytes > core.stored_size(previous or "") then
     local field = largest_field(layout, state)
@@ -306,6 +324,7 @@ function M.check_size(key, layout, state, value, previous, has_warned)
     text = text:format(key, bytes, field or "one value")
     errors.raise("too_large", text, { bytes = bytes, field = field })
   end
+
   if bytes <= WARN_BYTES or has_warned then return has_warned end
   local fields = { record = key, bytes = bytes, largest_field = largest_field(layout, state) }
   log.warn("a saved state is large, and the whole state is rewritten on every change", fields)
@@ -324,6 +343,7 @@ end
 --- nothing in the store.
 local function is_blank(layout, state, id)
   if type(state) ~= "table" then return is_blank_value(state, id) end
+
   for field, value in pairs(state) do
     if (not layout.names or layout.is_durable[field]) and not is_blank_value(value, id) then return false end
   end
@@ -336,6 +356,8 @@ local function restore_whole(name, behavior, layout, state, saved)
   local known, is_complete = saved and saved.known or {}, true
   local is_known = util.set_of(known)
   local merges = type(state) == "table" and (not saved or type(saved.fields) == "table")
+
+  -- A known field takes its value from the record alone, even if that is nil.
   if merges then
     for field in pairs(state) do
       if saved and is_known[field] then
@@ -346,6 +368,7 @@ local function restore_whole(name, behavior, layout, state, saved)
       end
     end
   end
+
   if saved and merges then util.merge(state, saved.fields) end
   if saved and not merges then state = saved.fields end
   return state, { head = head_of(name, behavior.version or 1, known), watch = layout.watch }, is_complete
@@ -356,6 +379,7 @@ end
 local function restore_fields(name, behavior, layout, state, saved)
   local fields = type(saved.fields) == "table" and saved.fields or {}
   local is_known, is_durable, is_complete = util.set_of(saved.known), layout.is_durable, true
+
   for _, field in ipairs(layout.names) do
     if is_known[field] or fields[field] ~= nil then
       state[field] = fields[field]
@@ -363,6 +387,7 @@ local function restore_fields(name, behavior, layout, state, saved)
       is_complete = false
     end
   end
+
   local known, picked = { unpack(layout.names) }, {}
   if not saved.is_upgraded then
     for _, field in ipairs(saved.known or {}) do
@@ -372,6 +397,7 @@ local function restore_fields(name, behavior, layout, state, saved)
       end
     end
   end
+
   if #known == #layout.names then return state, layout, is_complete end
   local head = head_of(name, behavior.version or 1, known)
   return state, util.merge(util.merge({}, layout), { head = head, picked = picked }), is_complete
@@ -387,16 +413,19 @@ end
 function M.restore(name, behavior, layout, state, saved, id)
   local shape = metatables.shape_of(saved_part(layout, state))
   if layout.watch.unset then state_diagnostics.check_names(layout.watch, state) end
+
   local is_complete
   if not layout.names then
     state, layout, is_complete = restore_whole(name, behavior, layout, state, saved)
   elseif saved then
     state, layout, is_complete = restore_fields(name, behavior, layout, state, saved)
   end
+
   if shape then
     layout = util.merge({ shape = shape }, layout) -- `init` may give each process other metatables
     if saved then metatables.restore(shape, saved_part(layout, state)) end
   end
+
   if saved and (saved.is_upgraded or not is_complete) then return state, layout, nil end
   if not saved and not is_blank(layout, state, id) then return state, layout, nil end
   return state, layout, M.value(layout, state)

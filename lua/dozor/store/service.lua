@@ -28,10 +28,12 @@ local LIMIT_KEPT_MS = 60000 -- how long a doubled time limit applies after the l
 --- Records that the agent has been silent for `silent_ms`, and returns true if it must be replaced.
 local function is_silent_too_long(state, silent_ms)
   if not location.shared() then return false end
+
   local setting = "store_silence_limit" .. state.number
   local last = runtime_settings.get(setting)
   local is_recent = last and core.now() - last.at < LIMIT_KEPT_MS
   local limit_ms = is_recent and last.ms or connection.SILENT_MS
+
   local is_over = silent_ms >= limit_ms
   runtime_settings.set(setting, { at = core.now(), ms = is_over and 2 * limit_ms or limit_ms })
   return is_over
@@ -57,6 +59,7 @@ local function on_failure(state, failure)
     core.shutdown(1)
     core.exit { code = "store_unavailable", message = failure.message }
   end
+
   local is_new_outage = not state.cause or state.is_silent
   state.cause = failure.message
   state.is_silent = failure.silent_ms ~= nil
@@ -76,6 +79,7 @@ local function on_frame(state, value)
   if value.timeline then return process.cast(state.me, value) end
   if value.message then return on_failure(state, value) end
   if not state.cause then return end
+
   log.info("the store is available again", log_fields(state))
   state.cause = nil
 end
@@ -92,6 +96,7 @@ local function start_agent(state)
     settings.old_primary = runtime_settings.get("records_server" .. state.number)
   end
   state.pipe, state.kill = location.start_agent(settings)
+
   local timer, silent_ms, has_hung = uv.new_timer(), 0, false
   timer:start(connection.SILENT_MS, connection.SILENT_MS, function()
     silent_ms = silent_ms + connection.SILENT_MS
@@ -99,6 +104,8 @@ local function start_agent(state)
     has_hung = is_silent_too_long(state, silent_ms)
     if has_hung then state.kill() end
   end)
+
+  -- The first frame reports whether the agent has opened the store. Later frames go to `on_frame`.
   local input = buffer.new()
   local phase = "opening" ---@type "opening"|"open"|"failed"
   local opened = process.await(function(done)
@@ -109,10 +116,12 @@ local function start_agent(state)
           log.warn("the store agent has exited unexpectedly; restarting it", log_fields(state))
           core.exit { code = "store_unavailable", message = "the store agent has exited", can_restart = true }
         end
+
         phase = "failed"
         state.pipe:close()
         return done { message = "the store agent exited before opening the store", ended = true }
       end
+
       input:put(part)
       for bytes in frame.next, input do
         local value = frame.decode(bytes)
@@ -126,6 +135,7 @@ local function start_agent(state)
     end)
   end)
   timer:close()
+
   if has_hung and phase ~= "open" then return start_agent(state) end
   if opened ~= true then error(opened, 0) end
   if settings.is_replacement then store.identify() end
@@ -141,10 +151,12 @@ local M = {}
 function M.init(number)
   local lost = runtime_settings.fixed "store_lost"
   if lost then error({ code = "store_unavailable", message = lost }, 0) end
+
   if core.store == "memory" then
     local id = core.self():match "/(%d+)" -- the host's random id
     return { memory = require("dozor.store.sqlite.engine").open_in_memory(id), parts = {} }
   end
+
   local state = { me = core.self(), number = number, connections = {} }
   if core.simulated then -- a simulated host has only one worker
     local write = require("dozor.store.simulated").start(number, function(value)
@@ -154,12 +166,14 @@ function M.init(number)
     state.connection = connection.new(write, location.service_name(number))
     return state
   end
+
   local ok, err
   for _ = 1, MAX_STARTS do
     ok, err = pcall(start_agent, state)
     if ok then return state end
     if type(err) ~= "table" or not err.ended then break end
   end
+
   log.error("cannot open the store", { cause = err.message or tostring(err) })
   core.shutdown(1)
   error({ code = "store_unavailable", message = err.message or tostring(err) }, 0)
@@ -174,6 +188,7 @@ local function on_silence(state, failure)
   if is_silent_too_long(state, failure.silent_ms) then
     return process.cast(state.me, { replace = failure.message }) -- queued after the store_unavailable event
   end
+
   if state.connection then return state.connection:on_frame(failure) end
   for pid in pairs(state.connections) do
     process.cast(pid, failure)
@@ -214,6 +229,7 @@ local function pass_connection(state, fd, pid)
     state.connections[known] = core.alive_local(known) or nil
   end
   state.connections[pid] = true
+
   local other = require("dozor.uv").new_pipe(false)
   other:open(fd)
   state.pipe:write2("+", other, function() other:close() end)
@@ -228,6 +244,7 @@ function M.handle_call(message, state, from)
   if message.piece then return connection.piece(message) end
   if message.part then return connection.add_part(state.parts or state.connection.parts, message) end
   if not state.memory then return state.connection:call(message, from) end
+
   local batch = frame.values(connection.bytes_of(state.parts, message))
   connection.reply(from, message[4], state.memory:commit(batch))
   return process.NOREPLY
@@ -258,6 +275,7 @@ function M.backup(file)
   if settings.url then
     return ("to back up a PostgreSQL store, use pg_dump --table '%s_*'"):format(settings.prefix or "dozor")
   end
+
   store.open()
   local pipe, input = location.start_agent { path = settings.path, backup = file }, buffer.new()
   process.await(function(done)
@@ -269,6 +287,7 @@ function M.backup(file)
       end
     end)
   end)
+
   local bytes = frame.next(input)
   local killed = "the backup process was killed; delete any leftover %s.partial-* files"
   local reply = bytes and frame.decode(bytes) or { message = killed:format(file) }

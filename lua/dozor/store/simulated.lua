@@ -35,8 +35,10 @@ local BROKEN = "the simulated store is unavailable"
 local function read_leases()
   local bytes = core.sim_read("leases", 0)
   local state = bytes ~= "" and buffer.decode(bytes) or { leases = {}, deaths = 0 }
+
   local deaths = core.sim_read("deaths", state.deaths)
   if deaths == "" then return state end
+
   for id in deaths:gmatch "%d+" do
     state.leases[tonumber(id)] = nil
   end
@@ -78,9 +80,11 @@ end
 ---@return any[]|{ message: string } results
 function M.lease(operation)
   delay()
+
   local state = read_leases()
   local results = { lease_operations[operation[1]](state, unpack(operation, 2)) }
   local is_written = core.sim_write("leases", 0, buffer.encode(state), true)
+
   delay()
   return is_written and results or { message = BROKEN }
 end
@@ -118,11 +122,13 @@ local function new_checked_run(queue)
   return function(records, operation)
     local before, seq = operation[1] == "save" and records:peek(operation.key), records.seq
     local result = records:run(operation)
+
     local has_added = records.seq ~= seq
     local is_applied = before and records:peek(operation.key).version ~= before.version
     if before and is_applied then history_check.check_save(last_seqs, operation, before.history_id) end
     if before and (is_applied or has_added) then queue:note_save(operation) end
     if operation[1] == "enqueue" and has_added then queue:note_enqueue(operation) end
+
     return result
   end
 end
@@ -143,22 +149,28 @@ local function open_database()
   local records, leases, check = sqlite.open_in_memory "simulated", {}, queue_check.new()
   local run = core.sim_phase() and new_checked_run(check) or nil -- `dozor test` has no phases
   local file ---@type table
+
   local function catch_up() file:catch_up() end
+
   local function apply(entry)
     replace_leases(records, leases, entry.leases)
     leases = entry.leases
     return records:commit(entry.batch, run)
   end
+
   file = sim_file.open("store", apply)
   local flush = core.store_flush or location.url() ~= nil
+
   local function attempt(batch)
     local entry = { batch = batch, leases = {} }
     for id in pairs(read_leases().leases) do
       entry.leases[id] = true
     end
+
     if not store_operations.only_reads(batch) then return file:add(entry, flush) end
     return file:is_writable() and apply(entry)
   end
+
   return {
     attempt = attempt,
     flush = function() file:flush() end,
@@ -173,6 +185,7 @@ local function open(number)
   database = database or open_database()
   local engine, attempt = { maintain = database.flush }, database.attempt
   local hangs_at_open = core.sim_hangs()
+
   --- Never returns. The batch is lost, applied at once, or applied late, even after the agent was replaced.
   local function hang_with(batch)
     local fate = math.random(3)
@@ -184,19 +197,25 @@ local function open(number)
         attempt(batch)
       end)
     end
+
     process.sleep "infinity"
   end
+
   function engine.commit(_, batch)
     delay()
     if has_hung(number, hangs_at_open) then hang_with(batch) end
     local results = reach_database(number) and attempt(batch)
     database.start_watching()
+
+    -- The connection may also hang or fail after the commit, so that only the reply is lost.
     delay()
     if has_hung(number, hangs_at_open) then process.sleep "infinity" end
     if reach_database(number) and results then return results end
+
     if math.random(KILLED_ONE_IN) == 1 then process.exit "killed" end
     error({ message = BROKEN, fatal = false }, 0)
   end
+
   return engine
 end
 
@@ -204,19 +223,23 @@ end
 local function host_of(on_frame)
   local received
   local host = { now_ms = core.now, pause = process.sleep }
+
   function host.wait_readable(timeout_ms)
     received = received or process.receive(timeout_ms)
     return received ~= nil
   end
+
   function host.read(input)
     input:put(received or process.receive())
     received = nil
     return true
   end
+
   function host.write(value)
     on_frame(value)
     return true
   end
+
   return host
 end
 

@@ -36,6 +36,7 @@ function M.new(name, behavior)
   local watch = { name = name, name_turns = 0, lossy_turns = 0, is_reported = {} }
   watch.is_testing = core.crash_count() ~= false
   if behavior.durable == true then return watch end
+
   watch.is_durable = util.set_of(behavior.durable)
   if not behavior[behaviors.ENTITY] then watch.unset = behavior.durable end -- nobody types an entity's list
   return watch
@@ -52,6 +53,7 @@ local function report_loss(watch, loss)
   local template = loss.twin and REPEATED_TABLE or LOST_METATABLE
   local key = template .. (watch.is_durable and loss.field or "")
   if watch.is_reported[key] and not watch.is_testing then return end
+
   watch.is_reported[key] = true
   diagnostics.report(template:format(watch.name, loss.path, loss.twin))
 end
@@ -73,6 +75,7 @@ local function namesake_of(watch, state, field)
     local is_unsaved = type(other) == "string" and not watch.is_durable[other]
     if is_unsaved and math.abs(#other - #field) <= 1 then similar[#similar + 1] = other end
   end
+
   return spelling.meant(field, similar)
 end
 
@@ -88,6 +91,7 @@ local function search_names(watch, state)
       end
     end
   end
+
   watch.unset = unset[1] and unset
 end
 

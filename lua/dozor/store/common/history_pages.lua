@@ -42,23 +42,28 @@ function M.read(read, options)
   elseif since and (after_seq or 0) == 0 then
     after_seq = seq_before(read, since)
   end
+
   local page, rows = read(after_seq or 0, options.limit, is_descending), {}
   for _, saved in ipairs(page.rows) do
     local is_too_old = since and saved.at < since
     if is_too_old and is_descending then return rows, nil end
+
     if not is_too_old then
       local row = core.unpack(saved.body, true)[4]
       row.seq = saved.seq
       row.at = saved.at
+
       rename_flag(row)
       if row.is_truncated then
         for _, change in pairs(row.changes or {}) do
           rename_flag(change)
         end
       end
+
       rows[#rows + 1] = row
     end
   end
+
   return rows, page.has_more and page.rows[#page.rows].seq or nil
 end
 

@@ -32,6 +32,7 @@ function M.expand(text, prefix, fragments)
       function(name) return assert(fragments[name] or store_operations[name], name) end
     )
   until count == 0
+
   return (text:gsub("dozor_", prefix .. "_"):gsub("%s+", " "))
 end
 
@@ -117,6 +118,7 @@ local function membership(dialect, first, second, values)
       group[column][literal] = true
     end
   end
+
   for _, kind in ipairs { "boolean", "number", "string" } do
     local group = groups[kind]
     if group then
@@ -124,6 +126,7 @@ local function membership(dialect, first, second, values)
       table.insert(terms, ("%s IN (%s) AND %s IN (%s)"):format(first, firsts, second, seconds))
     end
   end
+
   return terms[1] and "(" .. table.concat(terms, " OR ") .. ")" or "1 = 0"
 end
 
@@ -139,9 +142,12 @@ local function condition_sql(dialect, condition)
   local operator, value = condition.operator, condition.values[1]
   if operator == "=" or operator == "in" then return membership(dialect, first, second, condition.values) end
   if type(value) == "boolean" then return membership(dialect, first, second, IS_TRUE_FOR[operator][value]) end
+
   local a, b = dialect.position(value)
   local is_in_first_column = type(value) == "number" and dialect.position(0) ~= dialect.position(1)
   if not is_in_first_column then return ("%s = %s AND %s %s %s"):format(first, a, second, operator, b) end
+
+  -- Numbers sort between true and the strings, so these bounds exclude the values of all other types.
   local below, above = dialect.position(true), dialect.position ""
   return ("%s > %s AND %s < %s AND %s %s %s"):format(first, below, first, above, first, operator, a)
 end
@@ -160,6 +166,7 @@ end
 local function after_cursor(dialect, query)
   local operator, key = query.descending and "<" or ">", dialect.bytes(M.hex(query.after.key))
   if not query.order_by then return ("key %s %s"):format(operator, key) end
+
   local first, second = dialect.columns(query.order_by)
   local a, b = dialect.position(query.after.value)
   local text = "%s %s= %s AND (%s, %s, key) %s (%s, %s, %s)"
@@ -208,17 +215,21 @@ end
 ---@return string
 function M.select(dialect, prefix, query)
   local terms = conditions_of(dialect, query)
+
   local function select_where(term, constants)
     local where = table.concat(terms, " AND ") .. (term and " AND " .. term or "")
     local text = "SELECT key, header, state, size FROM %s_record WHERE %s ORDER BY %s LIMIT %d"
     return text:format(prefix, where, M.order(dialect, query, constants), query.limit + 1)
   end
+
   if dialect.seeks_by_row or not query.order_by then
     return select_where(query.after and after_cursor(dialect, query))
   end
+
   -- SQLite would sort all matching rows if ORDER BY began with an expression that a condition makes constant.
   local constants = has_one_type(query) and 1 or 0
   if not query.after then return select_where(nil, constants) end
+
   local parts = ranges_after_cursor(dialect, query)
   for i, range in ipairs(parts) do
     parts[i] = ("SELECT * FROM (%s)"):format(select_where(range, math.max(#parts - i, constants)))
@@ -246,6 +257,7 @@ function M.create_index(dialect, prefix, index)
   for i, field in ipairs(index.fields) do
     columns[i] = table.concat({ dialect.columns(field) }, ", ")
   end
+
   return ("%s IF NOT EXISTS %s ON %s_record (%s, key) WHERE %s"):format(
     dialect.create_index,
     M.index_name(prefix, index),
@@ -261,14 +273,17 @@ end
 ---@return { add: (fun(row: table): boolean), result: table }
 function M.new_page(limit, max_bytes, convert)
   local result, bytes = { rows = {}, has_more = false }, 0
+
   local function add(row)
     bytes = bytes + row.size
     result.has_more = #result.rows == limit or #result.rows > 0 and bytes > max_bytes
     if result.has_more then return true end
+
     row.size = nil
     table.insert(result.rows, convert(row))
     return false
   end
+
   return { add = add, result = result }
 end
 

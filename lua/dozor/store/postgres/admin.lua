@@ -23,11 +23,14 @@ local function in_transaction(settings, change, ...)
     db.run "SET LOCAL statement_timeout = 0"
     db.run "SET LOCAL idle_in_transaction_session_timeout = 0"
     db.run(sql.SCHEMA_LOCK)
+
     local result = change(db, ...)
+
     db.run "SELECT $FLUSH"
     db.run "COMMIT"
     return result
   end, ...)
+
   db.close()
   if not ok then error(result, 0) end
   return result
@@ -41,10 +44,12 @@ local function lock_unused_store(db)
   for _, lease in ipairs(db.run(LEASES)) do
     seen[lease.id] = lease.renewals
   end
+
   if next(seen) then posix.sleep(RENEWAL_WAIT_MS) end
   for _, lease in ipairs(db.run(LEASES)) do
     if lease.renewals ~= seen[lease.id] then fail("the store is in use by %s", lease.holder:match "^%S*") end
   end
+
   db.run("LOCK dozor_store, dozor_lease, dozor_" .. table.concat(store_operations.TABLES, ", dozor_"))
 end
 
@@ -83,6 +88,7 @@ local function insert_page(db, table_name, rows)
     table.insert(parameters, ("$%d::%s[]"):format(#names, sql.TYPES[kind]))
     table.insert(arrays, session.array(kind, rows, name))
   end
+
   local list = table.concat(names, ", ")
   local text =
     INSERT:format(table_name, list, table.concat(values, ", "), table.concat(parameters, ", "), list)
@@ -96,6 +102,7 @@ local function copy_table(db, backup, name, on_progress)
       fail("the backup has the unknown column %s; restore it with the dozor that has written it", column.name)
     end
   end
+
   local page, bytes, done = {}, 0, 0
   backup:each_row("SELECT * FROM dozor_" .. name, function(row)
     table.insert(page, row)
@@ -104,11 +111,13 @@ local function copy_table(db, backup, name, on_progress)
       if type(value) == "string" then bytes = bytes + #value end
     end
     if #page < store_operations.PAGE and bytes < PAGE_BYTES and done < total then return end
+
     insert_page(db, name, page)
     on_progress(name, done, total)
     page = {}
     bytes = 0
   end)
+
   if done ~= total then
     fail("the backup is damaged: it counts %d rows of %s, but has %d", total, name, done)
   end
@@ -119,16 +128,20 @@ local function restore(db, backup, on_progress)
   if db.run("SELECT to_regclass('dozor_store') IS NULL AS is_new")[1].is_new then db.create_tables() end
   store_operations.check_format("PostgreSQL", store_row(db))
   lock_unused_store(db)
+
   for _, name in ipairs(store_operations.TABLES) do
     if db.run(("SELECT FROM dozor_%s LIMIT 1"):format(name))[1] then
       fail "the store is not empty; restore into a new database, or choose another --store-prefix"
     end
   end
+
+  -- One transaction reads the counters and all tables from the same snapshot of the backup.
   backup:rows "BEGIN"
   local store = backup:rows("SELECT token, seq FROM dozor_store")[1]
   for _, name in ipairs(store_operations.TABLES) do
     copy_table(db, backup, name, on_progress)
   end
+
   db.run(RAISE_SEQUENCES, session.integer(store.token), session.integer(store.seq))
 end
 

@@ -83,8 +83,10 @@ local library
 ---@return string? failure
 function M.load()
   if library then return library end
+
   local found, loaded = pcall(ffi.load, "libpq.so.5")
   if not found then return nil, "PostgreSQL's client library is missing (Debian: libpq5): " .. loaded end
+
   -- Take a second reference that is never released, because libpq has data in threads that outlive this Lua
   -- state.
   ffi.C.dozor_dlopen("libpq.so.5", RTLD_LAZY)
@@ -111,6 +113,7 @@ function M.take_settings(options)
     if options[i].val ~= nil then settings[ffi.string(options[i].keyword)] = ffi.string(options[i].val) end
     i = i + 1
   end
+
   library.PQconninfoFree(options)
   return settings
 end
@@ -129,6 +132,7 @@ function M.servers(settings)
       count = math.max(count, #lists[name])
     end
   end
+
   local servers = {}
   for i = 1, count do
     servers[i] = {}
@@ -148,6 +152,7 @@ end
 function M.parse(url)
   local options = library.PQconninfoParse(url, nil)
   local settings = options ~= nil and M.take_settings(options)
+
   local before_query = url:match "^%a+://([^?]*)" or ""
   local has_numeric_ports = settings and not (settings.port or ""):find "[^%d%s,]"
   if settings and has_numeric_ports and not before_query:find "[@/].*@" then return settings end

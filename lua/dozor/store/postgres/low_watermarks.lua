@@ -65,6 +65,7 @@ local function take_progress(self, progress)
   local drawn, pending = progress.drawn or self.highest_seen, self.pending
   self.checked_at = posix.now_ms()
   self.messages_read = 0
+
   if progress.is_cached then return end -- a session may use its seqs at any later time
   if not progress.writers then
     self.settled = drawn
@@ -85,10 +86,12 @@ local function reset(self)
   self.recent = {} -- key -> low watermark
   self.older = {}
   self.count = 0 -- of `recent`
+
   local progress = query(self, { self.progress_sql, false })
   self.witness = progress.witness
   self.era = progress.era
   take_progress(self, progress)
+
   local first = self.settled > 0 and query(self, { self.first_ready_sql })
   if first then self.common = watermark_below(self, first.seq) end
 end
@@ -111,6 +114,7 @@ local function settle(self)
     reset(self)
     return false
   end
+
   take_progress(self, progress)
   return progress.drawn == self.common
 end
@@ -141,10 +145,12 @@ function M:get(key) return math.max(self.common, self.recent[key] or self.older[
 function M:note_messages(key, ready)
   if ready[1] then self.highest_seen = math.max(self.highest_seen, ready[#ready].seq) end
   self.messages_read = self.messages_read + #ready
+
   local watermark = watermark_below(self, ready[1] and ready[1].seq)
   if watermark <= self:get(key) then return end
   if not self.recent[key] then self.count = self.count + 1 end
   self.recent[key] = watermark
+
   if self.count < GENERATION then return end
   self.older = self.recent
   self.recent = {}

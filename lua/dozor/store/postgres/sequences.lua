@@ -45,10 +45,12 @@ local function check(session, expand, sequence)
     for i, text in ipairs(texts) do
       transaction[i + 1] = { expand(text) }
     end
+
     local outcome = session:run(transaction)
     if outcome.sqlstate then error(outcome, 0) end
     return outcome[1].number
   end
+
   local sample = SAMPLE:format(sequence.table, sequence.table)
   local sampled = number_from { HIGHEST:format(sequence.column, sample) }
   if not sampled or number_from(sequence.draw) > sampled then return end
@@ -56,6 +58,7 @@ local function check(session, expand, sequence)
   local highest = number_from { HIGHEST:format(sequence.column, sequence.table) } or sampled
   local raise = { expand(sequence.raise), integer(highest) }
   local outcome = session:run { { expand(sql.SCHEMA_LOCK) }, { SETTINGS }, raise }
+
   local problem = expand(("the sequence %s was behind the rows of %s"):format(sequence.name, sequence.table))
   if outcome.sqlstate == NOT_ALLOWED then
     local text = "PostgreSQL: %s; ask an administrator to grant SELECT and UPDATE on that sequence"

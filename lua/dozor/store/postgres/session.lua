@@ -71,9 +71,11 @@ function M.array(kind, rows, column)
   put_word(ELEMENTS[kind])
   put_word(#rows)
   put_word(1) -- the first index
+
   for i = 1, #rows do
     local item = rows[i][column]
     if not item then
+      -- The length -1 means NULL.
       put_word(-1)
     elseif kind == "integer" then
       put_word(8)
@@ -84,6 +86,7 @@ function M.array(kind, rows, column)
       out:put(item)
     end
   end
+
   return out:get()
 end
 
@@ -97,6 +100,7 @@ end
 
 local function value_at(result, row, column, kind)
   if lib.PQgetisnull(result, row, column) == 1 then return false end
+
   local bytes = lib.PQgetvalue(result, row, column)
   if kind == BOOL then return bytes[0] == 1 end
   if kind ~= INT8 then return ffi.string(bytes, lib.PQgetlength(result, row, column)) end
@@ -110,6 +114,7 @@ local function rows_of(result)
   for row = 1, count do
     rows[row] = table_new(0, columns + 1) -- with room for a field of the caller
   end
+
   for column = 0, columns - 1 do
     local name, kind = ffi.string(lib.PQfname(result, column)), lib.PQftype(result, column)
     for row = 1, count do
@@ -178,6 +183,7 @@ function M.new(url, sizes_sql)
   if not loaded then error({ message = err, fatal = true }, 0) end
   lib = loaded
   notice_receiver = notice_receiver or ffi.cast("PQnoticeReceiver", on_notice)
+
   local settings, problem = libpq.parse(url)
   if not settings then error(failure("the URL in `store` " .. problem, true), 0) end
   return setmetatable({ url = url, url_settings = settings, sizes_sql = sizes_sql }, M)
@@ -235,6 +241,7 @@ end
 ---   first that accepts writes
 function M:connect(server)
   self:close()
+
   local names, values = {}, {}
   -- Later options take precedence.
   for _, options in ipairs { DEFAULTS, { dbname = self.url }, REQUIRED, server } do
@@ -243,13 +250,16 @@ function M:connect(server)
       table.insert(values, value)
     end
   end
+
   self.connection = lib.PQconnectdbParams(libpq.strings(names), libpq.strings(values), 1)
   if lib.PQstatus(self.connection) ~= libpq.CONNECTION_OK then fail(self) end
   if lib.PQenterPipelineMode(self.connection) == 0 then fail(self) end
   lib.PQsetNoticeReceiver(self.connection, notice_receiver, nil)
+
   cancelled_wait = nil
   self.prepared = nil
   self.guard = nil
+
   local rows = self:run { { "SELECT pg_backend_pid()::bigint AS pid" } }
   local is_direct = rows[1] and rows[1].pid == lib.PQbackendPID(self.connection) -- a pooler invents a pid
   self.prepared = is_direct and {} or nil
@@ -284,6 +294,7 @@ local function send(self, statement)
     values[i - 2] = statement[i] or nil
     lengths[i - 2] = statement[i] and #statement[i] or 0
   end
+
   local count, name = #statement - 1, self.prepared and self.prepared[statement[1]]
   local connection = self.connection
   local is_sent
@@ -299,6 +310,7 @@ end
 local function receive(self)
   local result = next_result(self)
   if result == nil then fail(self) end
+
   local status, outcome = lib.PQresultStatus(result), nil
   if status == libpq.TUPLES_OK or status == libpq.COMMAND_OK then
     outcome = rows_of(result)
@@ -311,6 +323,7 @@ local function receive(self)
     local text = ffi.string(lib.PQresultErrorField(result, libpq.DIAG_MESSAGE_PRIMARY))
     outcome = server_failure(text, ffi.string(state))
   end
+
   lib.PQclear(result)
   lib.PQclear(next_result(self)) -- NULL ends each statement's results
   return outcome
@@ -329,13 +342,16 @@ local function receive_transaction(self, count, has_guard)
     self:close()
     error(failure(("the pooler may have changed servers (%s)"):format(outcome.sqlstate)), 0)
   end
+
   for _ = 1, count do
     outcome = receive(self) or outcome
   end
+
   local result = next_result(self) -- any result but PIPELINE_SYNC means a failed commit
   local status = lib.PQresultStatus(result)
   lib.PQclear(result)
   if status ~= libpq.PIPELINE_SYNC then fail(self) end
+
   if cancelled_wait then -- treated like a connection that was lost during the commit
     self:close()
     error(failure(cancelled_wait), 0)
@@ -366,6 +382,7 @@ local function prepare(self, text)
   self.plans_checked_at = self.plans_checked_at or posix.now_ms() -- there are no plans yet
   self.prepared_count = self.prepared_count + 1
   local name = "dozor_" .. self.prepared_count
+
   send(self, { "SELECT set_config('lock_timeout', '250', true)" })
   if lib.PQsendPrepare(self.connection, name, text, 0, nil) == 0 then fail(self) end
   end_transaction(self)
@@ -379,6 +396,7 @@ end
 function M:check_plans(interval_ms)
   if not self.plans_checked_at or posix.now_ms() - self.plans_checked_at < interval_ms then return end
   self.plans_checked_at = posix.now_ms()
+
   if not self.prepared[self.sizes_sql] then prepare(self, self.sizes_sql) end
   local row = self:run({ { "SELECT set_config('lock_timeout', '1', true)" }, { self.sizes_sql } })[1]
   if not row or row.sizes ~= self.planned_sizes then self:run { { "DISCARD PLANS" } } end
@@ -406,6 +424,7 @@ end
 function M:run_all(transactions)
   local outcomes, is_direct = {}, self:is_direct()
   if is_direct then prepare_all(self, transactions) end
+
   for i, transaction in ipairs(transactions) do
     if is_direct then
       send_transaction(self, transaction)
@@ -413,6 +432,7 @@ function M:run_all(transactions)
       outcomes[i] = self:run(transaction)
     end
   end
+
   for i = #outcomes + 1, #transactions do
     outcomes[i] = receive_transaction(self, #transactions[i])
   end

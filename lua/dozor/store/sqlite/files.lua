@@ -80,6 +80,7 @@ local function with_file_lock(turn, path, fn, ...)
   while C.flock(turn, LOCK_EX) ~= 0 do
     if ffi.errno() ~= posix.EINTR then fail(false, "%s: %s", path, posix.error_text()) end
   end
+
   local ok, result = pcall(fn, ...)
   C.flock(turn, LOCK_UN)
   if not ok then error(result, 0) end
@@ -98,6 +99,7 @@ local function note_stamp(lock_fd, stamp) luv.fs_write(lock_fd, ("opened %010d\n
 --- as is the case for a backup.
 local function header_stamp(fd)
   local header = luv.fs_read(fd, 64, 0) or ""
+  -- The 19th byte is the file format's write version, which is 2 in WAL mode.
   if #header < 64 or header:byte(19) ~= 2 then return false end
   local a, b, c, d = header:byte(61, 64)
   return ((a * 256 + b) * 256 + c) * 256 + d
@@ -117,7 +119,9 @@ local function set_up(store, db)
     note_stamp(store.lock, NO_STAMP)
     luv.fs_fdatasync(store.lock)
   end
+
   db:set_up()
+  -- The stamp must fit in a signed 32-bit integer, and must differ from NO_STAMP.
   if not has_log then db:set_stamp(luv.hrtime() % 0x7ffffffe + 1) end
   local stamp = db:stamp()
   note_stamp(store.lock, header_stamp(store.fd) == stamp and stamp or NO_STAMP)
@@ -141,6 +145,7 @@ local function refuse_foreign_log(store)
   local path = store.path
   if (size_of(path .. "-wal") or 0) == 0 or size_of(path) == 0 then return end
   if has_stamp(store.fd, noted_stamp(store.lock)) then return end
+
   local text = "%s-wal: this log belongs to an earlier copy of %s and would corrupt the current database. "
     .. "If you restored a backup manually, delete %s-wal (`dozor state restore` does this for you)"
   fail(true, text, path, path:gsub("^.*/", ""), path)
@@ -165,6 +170,7 @@ end
 --- leaves a hole, so this check runs before and after every commit.
 local function check_log_size(store)
   if not store.log then return end
+
   local size = tonumber(C.lseek(store.log, 0, SEEK_END))
   if size < store.log_size then fail(true, TRUNCATED_LOG, store.path) end
   store.log_size = size
@@ -177,6 +183,7 @@ local magic = ffi.new("char[?]", #LOG_MAGIC)
 local function check_log(store)
   if not store.log then return end
   check_log_size(store)
+
   local has_header = C.pread(store.log, magic, #LOG_MAGIC, 0) == #LOG_MAGIC
     and ffi.string(magic, #LOG_MAGIC) == LOG_MAGIC
   if store.log_has_header and not has_header then fail(true, TRUNCATED_LOG, store.path) end
@@ -190,6 +197,7 @@ local function watch(store, path, stat) table.insert(store.watched, { path = pat
 --- would not see this one's commits or locks. Call it only after the first commit, which opens them all.
 local function check_files(store)
   check_records_file(store)
+
   if not store.log then
     store.log = open(store.path .. "-wal", "r+")
     for _, suffix in ipairs(SQLITE_SUFFIXES) do
@@ -197,6 +205,7 @@ local function check_files(store)
       watch(store, path, result_or_raise(path, luv.fs_stat(path)))
     end
   end
+
   for _, file in ipairs(store.watched) do
     refuse_replaced(file.path, file.stat)
   end
@@ -207,6 +216,7 @@ end
 local function has_saved_state(path, prefix)
   local ok, db = pcall(sqlite.open, { path = path, prefix = prefix, read_only = true })
   if not ok then return false end
+
   local _, found = pcall(db.has_values, db)
   db:close()
   return found == true
@@ -268,11 +278,14 @@ local function open_records(store, settings)
   if settings.is_replacement then refuse_deleted(path) end
   if not size_of(path) then check_neighbours(settings) end
   refuse_truncated(path)
+
   local db = sqlite.open(settings)
   store.fd = open(path, "r") -- never closed; see `flush`
   refuse_foreign_log(store)
+
   -- A replacement agent leaves the setup to its first commit, which is retried if the disk is full.
   if not settings.is_replacement then set_up(store, db) end
+
   store.stat = luv.fs_fstat(store.fd)
   store.stamp = noted_stamp(store.lock)
   return db
@@ -283,12 +296,15 @@ end
 function M.open(settings)
   if settings.role == "leases" then return open_leases(settings) end
   if settings.role == "queries" then return open_for_queries(settings) end
+
   local path = settings.path
   local store = { path = path, watched = {}, log_size = 0, checked_ms = -math.huge }
   store.lock = lock(path .. ".lock", settings.shared)
   watch(store, path .. ".lock", luv.fs_fstat(store.lock))
+
   local turn = settings.shared and create(path .. ".turn") or nil
   if turn then watch(store, path .. ".turn", luv.fs_fstat(turn)) end
+
   if settings.user then
     local refusal = users.add(
       create(path .. ".nodes"),
@@ -297,6 +313,7 @@ function M.open(settings)
     )
     if refusal then fail(true, "%s", refusal) end
   end
+
   local db = with_file_lock(turn, path, open_records, store, settings)
   local engine, is_open = {}, true
 
@@ -322,12 +339,14 @@ function M.open(settings)
   function engine.commit(_, batch)
     if store.log then check_if_due() end -- after a pause, another node may be using other files
     check_log_size(store)
+
     local needs_turn = turn and not store_operations.only_reads(batch)
     local ok, results = pcall(with_file_lock, needs_turn and turn, path, db.commit, db, batch)
     if not ok then
       check_records_file(store) -- may raise a more specific error than SQLite's
       error(results, 0)
     end
+
     check_log(store)
     check_if_due()
     return results
@@ -351,6 +370,7 @@ end
 local function copy(db, file, finish)
   local fd, partial = luv.fs_mkstemp(file .. ".partial-XXXXXX")
   result_or_raise(file, fd, partial)
+
   local ok, err = pcall(function()
     db:copy_to(partial)
     result_or_raise(file, luv.fs_fsync(fd))
@@ -359,6 +379,7 @@ local function copy(db, file, finish)
   end)
   db:close()
   if ok then return end
+
   os.remove(partial)
   os.remove(partial .. "-journal")
   error(err, 0)
@@ -389,6 +410,7 @@ local function set_aside(path)
     n = n + 1
     aside = ("%s.replaced-%d"):format(path, n)
   until not size_of(aside)
+
   if not luv.fs_link(path, aside) then result_or_raise(aside, luv.fs_copyfile(path, aside)) end
   if size_of(path .. "-wal") then result_or_raise(aside, luv.fs_rename(path .. "-wal", aside .. "-wal")) end
   return aside
@@ -406,9 +428,11 @@ function M.open_backup(path, prefix)
       path
     )
   end
+
   local db = sqlite.open { path = path, prefix = prefix, read_only = true }
   local is_valid, problem = pcall(db.verify, db)
   if is_valid then return db end
+
   db:close()
   error(problem, 0)
 end
@@ -424,17 +448,22 @@ function M.restore(backup, path)
   if target and target.ino == source.ino and target.dev == source.dev then
     fail(true, "%s: this file is the store itself, not a backup", backup)
   end
+
   local function give_to_owner(file) -- root may be restoring the store of a service account
     if luv.getuid() == 0 then result_or_raise(file, luv.fs_lchown(file, owner.uid, owner.gid)) end
   end
+
   local lock_fd = lock(path .. ".lock", false)
   give_to_owner(path .. ".lock")
+
   copy(M.open_backup(backup), path, function(partial)
     give_to_owner(partial)
     aside = target and set_aside(path)
+
     for _, suffix in ipairs { "-journal", unpack(SQLITE_SUFFIXES) } do
       os.remove(path .. suffix)
     end
+
     note_stamp(lock_fd, NO_STAMP)
     result_or_raise(path, luv.fs_rename(partial, path))
   end)

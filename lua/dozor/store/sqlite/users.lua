@@ -59,8 +59,10 @@ end
 
 local function add_line(fd, line)
   if not find_running(fd, function() return true end) then luv.fs_ftruncate(fd, 0) end
+
   local text = contents_of(fd)
   local offset = (("\n" .. text):find("\n" .. line, 1, true) or #text + 1) - 1
+
   -- The store must open on a full disk too. The node is then not listed, and refuses no launch.
   if luv.fs_write(fd, line, offset) ~= #line then return luv.fs_ftruncate(fd, #text) end
   ffi.C.dozor_lock_range(fd, F_OFD_SETLK, range(F_RDLCK, offset))
@@ -75,15 +77,18 @@ end
 function M.add(fd, settings, in_turn)
   local user = assert(settings.user)
   local own = table.concat(user.listed, " ")
+
   local function is_of_another_cluster(id, listed)
     if settings.is_replacement or own == "" or listed == "" then return false end
     return not has_word(own, id) and not has_word(listed, user.id)
   end
+
   local function try_to_add()
     local other = find_running(fd, is_of_another_cluster)
     if not other then add_line(fd, ("%s %s\n"):format(user.id, own)) end
     return other
   end
+
   return refusal_after_waiting(settings.path, function() return in_turn(try_to_add) end)
 end
 
@@ -94,9 +99,11 @@ function M.main(launch)
   local path, own = launch.path .. ".db", table.concat(launch.listed, " ")
   local fd = luv.fs_open(path .. ".nodes", "r", 0)
   if not fd then return 0 end
+
   local function is_unlisted(id) return not has_word(own, id) end
   local refusal = refusal_after_waiting(path, function() return find_running(fd, is_unlisted) end)
   luv.fs_close(fd)
+
   if refusal then io.stderr:write(("dozor: %s: %s\n"):format(launch.config, refusal)) end
   return refusal and 1 or 0
 end

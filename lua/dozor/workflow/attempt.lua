@@ -38,6 +38,7 @@ end
 local function success(attempt, result)
   local bytes, packed = values.measure(result, "the step's result", values.LIMITS.step_result)
   if bytes then return { status = "done", result = core.unpack(packed, true) } end
+
   local err = packed
   err.step = attempt.name
   if err.code ~= "too_large" then report_bug(attempt, err) end
@@ -63,8 +64,10 @@ local function outcome_of_function(attempt, ok, result, err)
     report_bug(attempt, attempt.bug)
     return { status = "failed", error = attempt.bug, verdict = "bug" }
   end
+
   if ok and result == nil and err ~= nil then return { status = "failed", error = values.error_of(err) } end
   if ok then return success(attempt, result) end
+
   local is_examined = type(result) == "table" -- not after a stack overflow
   if not is_examined then result = { error = values.error_of(result) } end
   if result.is_bug then report_bug(attempt, result.error) end
@@ -90,16 +93,19 @@ end
 --- after it take.
 local function run_with_timeout(attempt, ...)
   local timeout_ms, began = attempt.command.timeout_ms, core.now()
+
   local function expire()
     process.sleep(timeout_ms)
     attempt.outcome = timed_out()
     core.end_work(failure_of(attempt, attempt.outcome))
     process.kill(attempt.pid)
   end
+
   local timer = process.spawn(expire, nil, { link = true })
   local ok, result, err = xpcall(attempt.command.fn, classify_error, ...)
   process.unlink(timer)
   process.kill(timer)
+
   if core.now() - began > timeout_ms then return timed_out() end
   return outcome_of_function(attempt, ok, result, err)
 end
@@ -139,13 +145,16 @@ local function run_call(attempt, task, key)
   call.first_sent_at = task.uncertain_since
   call.fits_schema = commands.fits_schema(command) or nil
   call.saves_refusal = task.attempts > 1 or nil
+
   local ok, result = pcall(address.call_for_step, command.address, call)
   if ok then return success(attempt, result) end
+
   local outcome = { status = "failed", error = values.error_of(result) }
   local err = outcome.error
   if err.is_reply and err.code == "call_failed" and err.reason == "reply_lost" then
     err.code = "outcome_unknown"
   end
+
   if err.is_reply and err.code == "too_many_signals" then
     outcome.verdict = "postponed"
     return outcome
@@ -154,6 +163,7 @@ local function run_call(attempt, task, key)
     outcome.verdict = "final"
     return outcome
   end
+
   if err.code == "outcome_unknown" then
     err.message = err.message .. "; find out whether it has had its effect, because `retry` repeats it"
   end
@@ -175,12 +185,14 @@ end
 ---@return dozor.workflow.Attempt
 function M.start(command, task, key)
   local attempt = { name = command.name, command = command, workflow = core.own_path() }
+
   local function body()
     process.receive()
     core.begin_attempt(command.timeout_ms, task.attempts < (command.max_attempts or math.huge))
     if timings.begin("step", timings.INTERNAL, attempt.workflow, command.name) then
       core.describe_span(command.name, "dozor.attempt", task.attempts)
     end
+
     if command.kind == "call" then
       attempt.outcome = run_call(attempt, task, key)
     elseif command.kind == "map" then
@@ -188,9 +200,11 @@ function M.start(command, task, key)
     else
       attempt.outcome = run_function(attempt, key)
     end
+
     core.end_work(failure_of(attempt, attempt.outcome))
     core.end_measurement(error_type_of(attempt.outcome))
   end
+
   attempt.pid = core_request.without_flush(process.spawn, body, nil, { link = true })
   process.send(attempt.pid, "begin")
   return attempt

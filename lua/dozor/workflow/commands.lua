@@ -117,12 +117,14 @@ local function read_options(command, options, known)
   if options ~= nil and not known then
     check.fail("options", "absent, because this step always completes, and exactly once", options)
   end
+
   command.is_cancellable = known ~= nil
   for name, value in pairs(check.options("options", options, known)) do
     check_option[name]("options." .. name, value)
     command[name] = value
   end
   if options and options.cancellable == false then command.is_cancellable = false end
+
   if command.interruptible and not command.is_cancellable then
     fail "a step that is not cancellable cannot be interruptible"
   end
@@ -138,6 +140,7 @@ end
 local function identify_message(command)
   local address = paths.to_address(command.address)
   if not paths.parse_address(address) then check.fail("address", paths.expected_address(address), address) end
+
   command.address = address
   command.to = paths.of_address(address)
   command.hash = core.digest { address, command.message }
@@ -159,6 +162,7 @@ local function receiver_of(name, id)
     end
     return nil
   end
+
   local child = id and supervisor.children[id] or supervisor.template
   return shared_specs.behavior_of(child), child
 end
@@ -170,6 +174,7 @@ local function refusal_of(command)
     fail("%s is not durable, so a step cannot reach it", command.to)
   end
   if not behavior or not child then return nil end
+
   local workflow, entity = behavior[behaviors.WORKFLOW], behavior[behaviors.ENTITY]
   if not workflow then return entity and operations.error_of(entity, child.behavior, command.message) end
   local request, err = definitions.read(workflow, command.message)
@@ -190,13 +195,16 @@ end
 -- ----------------------------------------------------------------------------------------------- children --
 
 local function prepare_children(command)
+  -- This call only validates the supervisor's name.
   process.address(command.supervisor, "child")
+
   local largest = 1
   for i, input in ipairs(command.list) do
     local name = command.kind == "child" and "input" or ("inputs[%d]"):format(i)
     if type(input) ~= "table" then check.fail(name, "a table", input) end
     largest = math.max(largest, measure(input, name, values.LIMITS.input))
   end
+
   command.max_starts = math.floor(STARTS_BYTES / largest)
   prepare_list(command)
 end
@@ -207,6 +215,7 @@ local function check_new_children(command)
   local is_unknown = not shared_specs.get(command.supervisor) or child and child.behavior and not behavior
   if is_unknown then return end
   if not workflow then return fail("the child_template of '%s' is not a workflow", command.supervisor) end
+
   for i, input in ipairs(command.list) do
     local _, err = definitions.measure_input(workflow, input)
     if err then
@@ -277,6 +286,7 @@ function KINDS.wait.identify(command)
   if type(names) ~= "table" then return end
   check_list("names", names)
   if not names[1] then check.fail("names", "a list of at least one signal", names) end
+
   command.name = names[1]
   command.names = names[2] and util.first(names, #names)
 end
@@ -318,6 +328,7 @@ end
 function M.prepare(command, options, replay)
   local kind = KINDS[command.kind]
   check_name("name", command.name)
+
   command.backoff = replay.definition.backoff
   read_options(command, options, kind.options)
   kind.prepare(command)
@@ -334,6 +345,7 @@ function M.prepare_end(command, replay)
   else
     measure(command.value, command.status == "done" and "the result" or "the error", values.LIMITS.result)
   end
+
   command.value = values.copy(command.value)
 end
 

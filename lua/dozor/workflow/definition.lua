@@ -80,10 +80,12 @@ end
 function M.measure_input(definition, input)
   if type(input) ~= "table" then return nil, refusal("invalid_input", "the input must be an object") end
   if rawget(input, "workflow") ~= nil then return nil, invalid_field("workflow", "it belongs to dozor") end
+
   local bytes, err = values.measure(input, "the input", values.LIMITS.input)
   if not bytes then return nil, err end
   err = definition.check_input and definition.check_input(input)
   if err then return nil, err end
+
   local known = definition.input_fields
   if not known then return bytes end
   for field in pairs(input) do
@@ -107,6 +109,7 @@ local function read_signal(definition, name, value)
     local err = check_value(value)
     if err then return nil, err end
   end
+
   if value == nil then value = true end
   local bytes, err = values.measure(value, "the signal's value", values.LIMITS.input)
   if not bytes then return nil, err end
@@ -148,6 +151,7 @@ local function read_signal_form(definition, message)
   if not M.is_name(name) then
     return nil, refusal("bad_argument", "signal must be a name of 1 to 100 bytes")
   end
+
   local undeclared = M.unknown_signal(definition, name)
   if undeclared then return nil, undeclared end
   return read_signal(definition, name, message.value)
@@ -167,6 +171,7 @@ local function read_operation(definition, name, argument)
   if name == "start" then return read_start(definition, argument) end
   if name == "await" and argument ~= nil then return read_await(definition, argument) end
   if definition.signals and definition.signals[name] then return read_signal(definition, name, argument) end
+
   if not definition.operations[name] then
     return nil, unknown(definition, name, definition.names, "operation")
   end
@@ -176,6 +181,7 @@ local function read_operation(definition, name, argument)
   if name == "cancel" and not definition.is_cancellable then
     return nil, refusal("not_cancellable", "the workflow cannot be cancelled")
   end
+
   return { operation = name }
 end
 
@@ -189,10 +195,12 @@ function M.read(definition, message)
   if name and not (name == "signal" and argument ~= nil) then
     return read_operation(definition, name, argument)
   end
+
   if type(message) == "table" then
     if message.start ~= nil then return nil, unknown_key(message, { "start" }) end
     if message.signal ~= nil then return read_signal_form(definition, message) end
   end
+
   local text = 'a workflow takes "operation", { operation = argument } or { signal = name, value = value }'
   return nil, refusal("bad_argument", text)
 end
@@ -212,6 +220,7 @@ end
 
 local function read_signals(signals)
   check_names("definition.signals", signals, "a table that maps each name to a schema or to true")
+
   local is_reserved, checkers = util.set_of(BUILT_IN), {}
   for name, rule in pairs(signals) do
     local argument = "definition.signals." .. name
@@ -225,6 +234,7 @@ end
 local function read_input(definition, input)
   if input == nil then return end
   definition.check_input = schema.checker(input, "definition.input", "the input")
+
   local properties = type(input) == "table" and input.properties
   if not properties then return end
   if properties.workflow ~= nil then fail("definition.input", "the field 'workflow' belongs to dozor") end
@@ -236,8 +246,10 @@ local function read_state(definition, state, input)
   if input ~= nil and not definition.input_fields then
     fail("definition.input", "with `state`, the schema must list all fields in `properties`")
   end
+
   definition.input_fields = definition.input_fields or {}
   definition.fields = util.set_of(util.sorted_keys(definition.input_fields))
+
   for field, value in pairs(state) do
     local argument = "definition.state." .. field
     if field == "workflow" then fail(argument, "this field belongs to dozor") end
@@ -245,6 +257,7 @@ local function read_state(definition, state, input)
     definition.fields[field] = true
     if value ~= entity_class.none then definition.initial[field] = value end
   end
+
   local bytes, err = values.measure(definition.initial, "definition.state", values.LIMITS.result)
   if not bytes then fail("definition.state", "%s", err.message) end
 end
@@ -253,6 +266,7 @@ local function read_history(definition, history)
   history = check.options("definition.history", history, { "keep_ms", "redact" })
   if history.keep_ms ~= nil then times.check_duration("definition.history.keep_ms", history.keep_ms) end
   definition.keep_history_ms = history.keep_ms or KEEP_HISTORY_MS
+
   if history.redact == nil then return end
   local expected = "a list of field names"
   if type(history.redact) ~= "table" then
@@ -262,6 +276,7 @@ local function read_history(definition, history)
     local is_valid = util.is_integer(i, 1, #history.redact) and type(name) == "string"
     if not is_valid then check.fail("definition.history.redact", expected, history.redact) end
   end
+
   definition.redact = history.redact
 end
 
@@ -280,6 +295,7 @@ end
 local function add_operations(definition)
   definition.names = util.append(util.sorted_keys(definition.signals or {}), BUILT_IN)
   table.sort(definition.names)
+
   definition.operations = {}
   for _, name in ipairs(definition.names) do
     local function error_of(argument) return (select(2, read_operation(definition, name, argument))) end
@@ -309,15 +325,18 @@ function M.new(given)
     check.fail("definition.cancellable", "true or false", given.cancellable)
   end
   check_indexes(given.indexes)
+
   local definition = { run = given.run, backoff = given.backoff, keep_ms = given.keep_ms, initial = {} }
   definition.version = given.version or 1
   definition.max_steps_per_worker = read_max_steps(given.max_steps_per_worker)
   definition.is_cancellable = given.cancellable ~= false
+
   if given.signals ~= nil then definition.signals = read_signals(given.signals) end
   read_input(definition, given.input)
   if given.state ~= nil then read_state(definition, given.state, given.input) end
   read_history(definition, given.history)
   add_operations(definition)
+
   local declared = util.append(util.sorted_keys(given.state or {}), util.sorted_keys(given.signals or {}))
   redaction.check_names(definition.redact, declared, util.merge({ given.input }, given.signals or {}))
   return definition

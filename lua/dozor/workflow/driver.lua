@@ -141,6 +141,7 @@ local function count(turn, name, outcome)
         labels = { "supervisor", "outcome" },
       }),
     }
+
   counters[name]:inc(1, { supervisor = supervisor_of(turn), outcome = outcome })
 end
 
@@ -150,9 +151,11 @@ function perform.append(turn, row)
   values.normalize_zeros(row)
   row.trace_id = core.trace_id()
   local seq, bytes = history.append(turn.activation, row)
+
   turn.run.first_seq = turn.run.first_seq or seq
   turn.run.bytes = turn.run.bytes + bytes
   turn.bytes = turn.bytes + bytes
+
   table.insert(turn.rows, row)
   if turn.journal then turn.journal:add(row) end
   if row.type == "step" then turn.runtime.command = nil end
@@ -202,6 +205,7 @@ function perform.warn_of_signals(turn, text)
       names[signal.name] = true
     end
   end
+
   local listed = table.concat(util.first(util.sorted_keys(names), 10), ", ")
   log.warn(text, { count = turn.run.signals, signals = listed })
 end
@@ -218,6 +222,7 @@ perform.reopen_run = retention.reopen_run
 local function perform_actions(turn)
   local actions = turn.actions
   if not actions[1] then return end
+
   turn.actions = {}
   turn.state.workflow = turn.workflow
   for _, action in ipairs(actions) do
@@ -253,6 +258,7 @@ end
 
 local function reply_to_callers(turn)
   if not turn.runtime.callers[1] then return end
+
   local waiting = {}
   for _, caller in ipairs(turn.runtime.callers) do
     if not M.try_reply(turn.state, caller) then table.insert(waiting, caller) end
@@ -308,10 +314,12 @@ local function resume_in_helper(runtime)
     if command == replays.UNFINISHED then process.sleep(0) end -- the worker's other processes go first
     process.reply(call.from, true)
   end)
+
   local ok, err = pcall(process.call, runtime.helper, "resume", RESUME_MS)
   if not ok then process.kill(runtime.helper) end
   runtime.helper = nil
   if ok or command then return command end
+
   local reason = err.reason or err
   if err.code == "timeout" then reason = "run has waited for 5 s outside a step" end
   if type(err.reason) == "string" then
@@ -332,6 +340,7 @@ function M.set_state(turn, fields)
   if rawget(fields, "workflow") ~= nil then
     return { code = "bad_argument", message = "run has set state.workflow, which belongs to dozor" }
   end
+
   runtime.packed_state = packed
   for field in pairs(state) do
     if field ~= "workflow" then state[field] = nil end
@@ -345,17 +354,20 @@ local function next_command(turn)
   local runtime = turn.runtime
   if runtime.replay and runtime.replay.definition ~= turn.definition then drop_replay(turn) end
   if runtime.command then return runtime.command end
+
   if not M.load_journal(turn) then
     local text =
       "the history lacks rows of this workflow, so it cannot be replayed; restore them, or abort it"
     return { kind = "bug", value = { code = "history_mismatch", message = text } }
   end
+
   if not runtime.replay then begin_replay(turn) end
   local command
   repeat
     command = core_request.without_flush(resume_in_helper, runtime)
   until command ~= replays.UNFINISHED
   turn.now = core.wall_ms()
+
   local err = command.kind ~= "bug" and M.set_state(turn, runtime.replay.state)
   runtime.command = err and { kind = "bug", value = err } or command
   return runtime.command
@@ -366,6 +378,7 @@ local function report_bug(turn, err)
   err.traceback = nil
   drop_replay(turn)
   machine.note_bug(turn, err, turn.definition.backoff)
+
   local text = ("the workflow %s cannot continue: %s"):format(turn.activation.key, describe(err))
   core.count_crash(err, text)
   local fields = { cause = describe(err), failures = turn.run.bug.failures }
@@ -384,6 +397,7 @@ local function continue_as_new(turn, input)
   local waiting = turn.journal.waiting
   machine.end_for_next_run(turn)
   perform_actions(turn)
+
   set_journal(turn, journals.new())
   M.begin_trace(turn) -- otherwise the trace of a loop would never end
   machine.begin_next_run(turn, input, turn.definition.version, waiting)
@@ -410,10 +424,12 @@ local function follow(turn, command)
   else
     err = steps.advance(turn, command)
   end
+
   if err then
     report_bug(turn, err)
     return false
   end
+
   turn.run.bug = nil
   perform_actions(turn)
   return turn.runtime.command == nil
@@ -421,10 +437,12 @@ end
 
 local function advance(turn)
   if turn.run.bug and turn.run.bug.wake_at > turn.now then return end
+
   for _ = 1, TURN_STEPS do
     if turn.bytes > TURN_BYTES then break end
     if not machine.is_active(turn.workflow) or not follow(turn, next_command(turn)) then return end
   end
+
   turn.has_more = machine.is_active(turn.workflow) or nil
 end
 
@@ -435,6 +453,8 @@ end
 local function collect_attempts(turn)
   local step, running = turn.run.step, turn.runtime.attempts
   if not step or step.supervisor then return end
+
+  -- The loop runs over a copy, because a task that ends is removed from the list.
   for _, task in ipairs(util.first(step.tasks, #step.tasks)) do
     local attempt = running[task.index]
     if attempt and attempt.outcome and turn.bytes > TURN_BYTES then
@@ -479,11 +499,13 @@ end
 function M.before_move(turn, from)
   local runtime, step = turn.runtime, turn.run.step
   runtime.mover = from
+
   local attempt = step and step.kind == "call" and runtime.attempts[1]
   if step and attempt and not attempt.outcome then
     perform.kill_attempts(turn)
     steps.abandon_call(turn, step.tasks[1])
   end
+
   if attempt then return M.finish(turn) end
   release_mover(runtime)
 end
@@ -497,12 +519,14 @@ function M.set_alarm(activation, workflow)
   local at, old = workflow.dozor_run.wake_at, alarms.find(activation, M.ALARM)
   if not at then return old and alarms.cancel(activation, M.ALARM) end
   if old and old.at == at and old.tries == workflow.failures then return end
+
   local when = { at = at }
   if workflow.failures then
     local cause = describe(workflow.error)
     if not workflow.dozor_run.bug then cause = ("the step '%s': %s"):format(workflow.step, cause) end
     when = alarm_failures.retry(at, workflow.failures, cause)
   end
+
   alarms.set(activation, M.ALARM, alarms.new(when))
 end
 
@@ -511,11 +535,13 @@ local function continue(turn)
   local run, runtime = turn.run, turn.runtime
   collect_attempts(turn)
   perform_actions(turn)
+
   local is_held = is_moving(runtime) and machine.is_active(turn.workflow)
   release_mover(runtime)
   run.is_moving = is_held or nil
   if not is_held then advance(turn) end
   if not machine.is_unfinished(turn.workflow) then return math.huge end
+
   turn.has_more = turn.has_more or run.is_moving
   local wake_at = machine.settle(turn)
   turn.workflow.error = values.copy(turn.workflow.error) -- a table must not be saved twice
@@ -534,19 +560,23 @@ end
 ---@param turn dozor.workflow.Turn
 function M.finish(turn)
   perform_actions(turn)
+
   local own_trace = core.trace()
   core.set_trace(turn.run.trace) -- the steps stay in one trace, whichever message has let them continue
   local wake_at = machine.is_unfinished(turn.workflow) and continue(turn) or math.huge
   machine.check(turn)
+
   if turn.runtime.ticket then settle_places(turn) end
   if machine.HAS_ENDED[turn.workflow.status] then
     set_journal(turn, nil)
     release_mover(turn.runtime)
   end
   reply_to_callers(turn)
+
   wake_at = math.min(wake_at, retention.settle(turn))
   turn.run.wake_at = wake_at < math.huge and math.ceil(wake_at) or nil
   M.set_alarm(turn.activation, turn.workflow)
+
   if own_trace then core.set_trace(own_trace) end
 end
 

@@ -53,6 +53,7 @@ function add.step(journal, row)
     journal.by_name[name] = journal.by_name[name] or {}
     table.insert(journal.by_name[name], index)
   end
+
   if row.signal then remove_waiting(journal, row.signal) end
   if not row.items then return end
   journal.items_of[index] = journal.items
@@ -62,9 +63,11 @@ end
 --- Takes back the last step, except for its items that have succeeded.
 function add.retry(journal, row)
   if not row.name then return end
+
   for index, item in pairs(journal.items_of[#journal.steps] or {}) do
     if item.status == "done" then journal.items[index] = item end
   end
+
   journal.items_of[#journal.steps] = nil
   table.remove(journal.steps)
   table.remove(journal.by_name[row.name])
@@ -86,11 +89,13 @@ function M.read_rows(key, run, unsaved)
   while #rows < count do
     local page = history.read(key, run.first_seq + #rows - 1)
     if not page[1] then return nil end
+
     for i = 1, math.min(#page, count - #rows) do
       if page[i].seq ~= run.first_seq + #rows then return nil end
       rows[#rows + 1] = page[i].row
     end
   end
+
   return table.move(unsaved, 1, #unsaved, #rows + 1, rows)
 end
 

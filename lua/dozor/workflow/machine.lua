@@ -116,6 +116,7 @@ end
 function M.finish(decision, status, value)
   local workflow, run = decision.workflow, decision.run
   local outcome = { status = status, [status == "done" and "result" or "error"] = value }
+
   workflow.status = status
   workflow.result = outcome.result
   workflow.error = outcome.error
@@ -125,16 +126,20 @@ function M.finish(decision, status, value)
     workflow.step = nil
     workflow.items = nil
   end
+
   run.step = nil
   run.bug = nil
   run.is_paused = nil
   run.forget_at = nil
+
   local saved = decision.journal and decision.journal.steps or {}
   run.has_final_step = status == "failed" and last_step_error(saved[#saved]) ~= nil or nil
   run.failure = status == "failed" and failure_of(workflow) or nil
+
   report_unread_signals(decision)
   if workflow.parent then act(decision, "tell_parent", outcome) end
   act(decision, "count_workflow", status)
+
   local unread_signals = run.signals > 0 and run.signals or nil
   local row =
     { status = status, result = outcome.result, error = outcome.error, unread_signals = unread_signals }
@@ -157,6 +162,7 @@ end
 --- redacted and expires with the others.
 local function append_message(decision, row)
   if decision.workflow.status ~= "failed" then return append(decision, row) end
+
   act(decision, "reopen_run")
   append(decision, row)
   act(decision, "close_run")
@@ -168,6 +174,7 @@ local function add_signal(decision, row)
   run.last_signal = run.last_signal + 1
   run.signals = run.signals + 1
   run.signal_bytes = run.signal_bytes + row.bytes
+
   row.type = "signal"
   row.number = run.last_signal
   append_message(decision, row)
@@ -190,6 +197,7 @@ function M.begin_next_run(decision, input, version, waiting)
   end
   workflow.step = nil
   workflow.items = nil
+
   run.number = run.number + 1
   run.first_seq = nil
   run.has_warned = nil
@@ -197,9 +205,11 @@ function M.begin_next_run(decision, input, version, waiting)
     run[count] = 0
   end
   begin_run(decision, input, version)
+
   local next_cancel = run.next_cancel
   run.next_cancel = nil
   if next_cancel then M.cancel(decision, next_cancel.sent_at) end
+
   for _, signal in ipairs(waiting) do
     local row = { name = signal.name, value = signal.value, bytes = signal.bytes, sent_at = signal.sent_at }
     row.follows_cancel = workflow.cancellation and signal.follows_cancel
@@ -226,6 +236,7 @@ end
 ---@param origin { key: string, version: number, parent: string? }
 function M.start(decision, input, origin)
   if decision.workflow.status then return end
+
   decision.workflow.began_at = decision.now
   decision.workflow.parent = origin.parent
   decision.run.key = origin.key
@@ -245,6 +256,7 @@ function M.signal(decision, request, sent_at, is_enqueued)
   if HAS_ENDED[workflow.status] and not (is_enqueued and awaits_retry(decision)) then
     return already_finished("the signal '%s' has come after the end of the workflow", name)
   end
+
   local is_full = run.signals >= MAX_SIGNALS or run.signal_bytes + request.bytes > MAX_SIGNAL_BYTES
   local ends_wait = steps.waits_for(run.step, name, sent_at) and not run.step.has_signal
   if is_full and not ends_wait then
@@ -252,6 +264,7 @@ function M.signal(decision, request, sent_at, is_enqueued)
       "the signal '%s' does not fit: %d signals with %d KiB are waiting; the limits are 1,000 and 4 MiB"
     return { code = "too_many_signals", message = text:format(name, run.signals, run.signal_bytes / 1024) }
   end
+
   local row = { name = name, value = request.value, bytes = request.bytes, sent_at = sent_at }
   row.follows_cancel = workflow.cancellation == "requested" or nil
   if ends_wait then run.step.has_signal = true end
@@ -270,10 +283,12 @@ function M.cancel(decision, sent_at)
   if HAS_ENDED[workflow.status] and not awaits_retry(decision) then
     return already_finished "the workflow has ended, so it cannot be cancelled"
   end
+
   if workflow.cancellation == "raised" then
     run.next_cancel = run.next_cancel or { sent_at = sent_at, last_signal = run.last_signal }
   end
   if workflow.cancellation then return nil end
+
   workflow.cancellation = "requested"
   run.cancelled_at = sent_at
   append_message(decision, { type = "cancel", sent_at = sent_at })
@@ -287,6 +302,7 @@ function M.pause(decision)
     return already_finished "the workflow has ended, so it cannot be paused"
   end
   if decision.run.is_paused then return nil end
+
   decision.run.is_paused = true
   append(decision, { type = "pause" })
   keep_for_start(decision)
@@ -304,9 +320,11 @@ end
 ---@return table? err
 function M.abort(decision)
   if HAS_ENDED[decision.workflow.status] then return already_finished "the workflow has already ended" end
+
   steps.cancel_children(decision)
   decision.run.abandoned = steps.children_of(decision.run)
   act(decision, "kill_attempts")
+
   decision.run.is_final = true
   M.finish(decision, "failed", { code = "aborted", message = "an operator has aborted the workflow" })
 end
@@ -318,6 +336,7 @@ function M.retry_now(decision)
   local step, bug = decision.run.step, decision.run.bug
   if bug then bug.wake_at = decision.now end
   if not step then return end
+
   local is_unknown = step.kind == "call" and step.error and step.error.code == "outcome_unknown"
   for _, task in ipairs(step.tasks) do
     if task.state ~= "running" then task.wake_at = decision.now end
@@ -351,16 +370,19 @@ function M.reopen(decision, last)
   ---@cast last -?
   act(decision, "reopen_run")
   append(decision, { type = "retry", name = last.name })
+
   workflow.status = "running"
   workflow.ended_at = nil
   run.failure = nil
   run.forget_at = nil
+
   run.steps = run.steps - 1
   run.step = steps.new(last, decision.now)
   if last.items then
     run.step.items.done = last.items.done
     return nil
   end
+
   local task =
     { index = 1, state = "waiting", attempts = last.attempts, failures = 0, began_at = decision.now }
   task.wake_at = decision.now
@@ -388,6 +410,7 @@ local function progress_of(workflow, now, awaits_place)
   local progress = { wake_at = math.huge, is_running = false, failures = 0 }
   local is_active = M.is_active(workflow)
   local function wake_by(at) progress.wake_at = math.min(progress.wake_at, at) end
+
   if step and not step.supervisor then
     for _, task in ipairs(step.tasks or {}) do
       progress.failures = math.max(progress.failures, task.failures)
@@ -399,15 +422,18 @@ local function progress_of(workflow, now, awaits_place)
       end
     end
   end
+
   if awaits_place then
     progress.is_running = true -- `await` must not return before the step has run
     wake_by(watch_at(step.began_at, now))
   end
+
   if is_active and run.bug then
     wake_by(run.bug.wake_at)
   elseif is_active and step then
     wake_by(step.deadline or math.huge)
   end
+
   return progress
 end
 
@@ -418,6 +444,7 @@ function M.settle(decision)
   local workflow, run, now = decision.workflow, decision.run, decision.now
   local step, progress = run.step, progress_of(workflow, now, decision.awaits_place)
   local wake_at = decision.has_more and now or progress.wake_at
+
   workflow.error = nil
   workflow.failures = nil
   if run.bug then
@@ -428,6 +455,7 @@ function M.settle(decision)
     workflow.failures = progress.failures
   end
   if step and step.items then workflow.items = util.merge({ running = #step.tasks }, step.items) end
+
   if run.is_paused then
     workflow.status = "paused"
   else
@@ -445,6 +473,7 @@ local function check_step(step)
     assert(previous < task.index and task.index < step.next, "a task has begun twice, or out of order")
     previous = task.index
   end
+
   local ended = items and items.done + items.failed + items.cancelled or 0
   assert(ended + #step.tasks <= (items and items.total or 1), "a step has more tasks than items")
 end
@@ -457,6 +486,7 @@ local function check_journal(workflow, journal)
     bytes = bytes + signal.bytes
     assert(workflow.cancellation or not signal.follows_cancel, "a signal follows no cancellation")
   end
+
   assert(run.signals == #journal.waiting, "the count of signals differs from the history")
   assert(run.signal_bytes == bytes, "the size of the signals differs from the history")
   assert(run.steps == #journal.steps, "the count of steps differs from the history")
@@ -469,6 +499,7 @@ function M.check(decision)
   assert(M.is_unfinished(workflow) or not (run.step or run.bug), "a workflow has work outside its run")
   assert(not (HAS_ENDED[workflow.status] and run.is_paused), "a workflow is paused after its end")
   assert(not workflow.cancellation or run.cancelled_at, "a cancellation has no time")
+
   if run.step then check_step(run.step) end
   if decision.journal then check_journal(workflow, decision.journal) end
 end

@@ -72,6 +72,7 @@ local function dispatch(queue)
       core.result()
     end
   end
+
   queue.dispatcher = nil
 end
 
@@ -105,6 +106,7 @@ function M.new_ticket(supervisor)
       help = "Steps of workflows that are waiting to begin an attempt.",
       labels = { "supervisor" },
     })
+
   if not queues[supervisor] then
     local queue = { labels = { supervisor = supervisor }, limit = 0, taken = 0 }
     queue.previous, queue.next = queue, queue
@@ -123,10 +125,13 @@ end
 function M.take(ticket, limit)
   local queue = ticket.queue
   queue.limit = limit
+
   if ticket.used == ticket.held then
+    -- A free place goes to the workflows that are already waiting.
     if queue.taken >= limit or queue.next ~= queue then return false end
     hold(ticket, ticket.held + 1)
   end
+
   ticket.used = ticket.used + 1
   return true
 end

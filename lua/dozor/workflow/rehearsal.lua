@@ -18,6 +18,7 @@ local DAY_MS = 24 * 3600 * 1000
 local function run_later(ms, fn, ...)
   local me = core.current() ---@type dozor.Pid|false|nil
   local api, replaced = package.loaded.dozor, {}
+
   local function replace(module, name, stand_in)
     local real = module[name]
     replaced[#replaced + 1] = { module = module, name = name, real = real }
@@ -26,6 +27,7 @@ local function run_later(ms, fn, ...)
       return stand_in(real, ...)
     end
   end
+
   replace(
     _G.os, -- the user's; see runtime/globals.lua
     "time",
@@ -35,11 +37,14 @@ local function run_later(ms, fn, ...)
   for _, name in ipairs { "wall_ms", "now" } do
     replace(api, name, function(clock) return clock() + ms end)
   end
+
   local ok, result = pcall(fn, ...)
+
   me = false -- if `fn` has waited, another rehearsal may put these stand-ins back
   for _, entry in ipairs(replaced) do
     entry.module[entry.name] = entry.real
   end
+
   if not ok then error(result, 0) end
   return result
 end
@@ -58,6 +63,7 @@ local function difference(replay, command, shadow, other)
   if command.hash ~= other.hash then
     return ("the %s of the step '%s'"):format(command.address and "message" or "list or input", command.name)
   end
+
   for _, state in ipairs { replay.state, shadow.state } do
     for field in next, state do
       if differs(rawget(replay.state, field), rawget(shadow.state, field)) then
@@ -65,6 +71,7 @@ local function difference(replay, command, shadow, other)
       end
     end
   end
+
   if differs(command.value, other.value) then return "the result" end
 end
 
@@ -75,12 +82,15 @@ end
 function M.resume_both(replay, shadow)
   local command = replay:resume()
   if command.kind == "bug" or command == replays.UNFINISHED then return command end
+
   local other
   repeat
     other = run_later(DAY_MS, shadow.resume, shadow)
   until other ~= replays.UNFINISHED
+
   local what = difference(replay, command, shadow, other)
   if not what then return command end
+
   local text = "a replay of run differs from the first execution in %s. Read the clock and random numbers "
     .. "only inside steps, and change the state only outside them"
   return { kind = "bug", value = { code = "not_deterministic", message = text:format(what) } }

@@ -59,10 +59,12 @@ end
 ---@param problem? string a more exact description of the mistake
 local function check_caller(replay, problem)
   if coroutine.running() == replay.thread then return end
+
   local attempt = core_request.attempts[core.self()]
   local text = "flow was used in another coroutine or process than that of run"
   if attempt then text = ("flow was used inside the step '%s'"):format(attempt.name) end
   local err = core.make_error("bad_argument", problem or text)
+
   local culprit = attempt or replay
   culprit.bug = values.error_of(err)
   error(err, 0)
@@ -73,6 +75,7 @@ end
 local function next_with_name(replay, name)
   local indexes, cursor = replay.journal.by_name[name], replay.cursors[name] or 0
   if not indexes then return nil end
+
   while replay.is_used[indexes[cursor + 1]] do
     cursor = cursor + 1
   end
@@ -83,6 +86,7 @@ end
 --- Returns the index of the first saved step that has one of the command's names and has not been used.
 local function find_saved(replay, command)
   if not command.names then return next_with_name(replay, command.name) end
+
   local first
   for _, name in ipairs(command.names) do
     local index = next_with_name(replay, name)
@@ -126,6 +130,7 @@ local function outcome_of(replay, index)
     replay.failures[err] = row
     error(setmetatable(err, errors.META), 0)
   end
+
   if row.items then return results_of(journal.items_of[index]) end
   if row.signal then return copy(journal.signals[row.signal].value), row.name end
   return copy(row.result)
@@ -139,6 +144,7 @@ local function run_step(replay, command, options)
     report_bug(core.make_error("bad_argument", ("write flow.%s, with a dot"):format(command.kind)))
   end
   guard(commands.identify, command)
+
   local index = find_saved(replay, command)
   if index then
     check_match(replay.journal.steps[index], command)
@@ -150,6 +156,7 @@ local function run_step(replay, command, options)
     coroutine.yield(command)
     index = #replay.journal.steps
   end
+
   replay.is_used[index] = true
   replay.used_count = replay.used_count + 1
   return outcome_of(replay, index)
@@ -172,6 +179,7 @@ local function end_with_error(replay, err, is_uncaught)
     err.results = nil
     err.failures = nil
   end
+
   local status = row and row.status == "cancelled" and "cancelled" or "failed"
   end_run(replay, { kind = "end", status = status, value = err, is_uncaught = is_uncaught })
 end
@@ -191,10 +199,12 @@ local function add_references(flow, replay)
       local command = { kind = kind, name = operations.parse(message), address = address, message = message }
       return run_step(replay, command)
     end
+
     local function misuse(err)
       check_caller(replay)
       report_bug(err)
     end
+
     flow[name] = function(supervisor, id, options)
       local ok, address = pcall(process.address, supervisor, id)
       if not ok then misuse(address) end
@@ -278,12 +288,14 @@ local function new_flow(replay, id)
   add_steps(flow, replay)
   add_references(flow, replay)
   add_control(flow, replay)
+
   local function unknown(_, name)
     local advice = operations.advice(tostring(name), util.sorted_keys(flow), "fields")
     local text = ("flow has no field '%s'; %s"):format(tostring(name), advice)
     check_caller(replay, text)
     report_bug(core.make_error("bad_argument", text))
   end
+
   replay.flow = flow
   return setmetatable(flow, { __index = unknown })
 end
@@ -304,6 +316,7 @@ local function restrict(state, fields)
     local err = core.make_error("bad_argument", text)
     error(err, 0)
   end
+
   return setmetatable(state, {
     __index = function(_, name)
       if type(name) == "string" then check_field(name) end
@@ -318,6 +331,7 @@ end
 local function run_from_top(replay, id)
   local flow = new_flow(replay, id)
   local ok, result, err = xpcall(replay.definition.run, note_traceback(replay), flow, replay.state)
+
   if ok and result == nil and err ~= nil then return end_with_error(replay, err) end
   if ok then return end_run(replay, { kind = "end", status = "done", value = result }) end
   if replay.failures[result] then return end_with_error(replay, result, true) end
@@ -332,8 +346,10 @@ function M.new(definition, journal, workflow)
   local replay = { definition = definition, journal = journal, is_used = {}, cursors = {}, used_count = 0 }
   replay.open_step = workflow.open_step
   replay.failures = setmetatable({}, { __mode = "k" })
+
   replay.state = M.initial_state(definition, journal.start.input)
   if definition.fields then restrict(replay.state, definition.fields) end
+
   replay.thread = coroutine.create(function() return run_from_top(replay, workflow.id) end)
   return setmetatable(replay, Replay)
 end
@@ -349,6 +365,7 @@ local function refuse_effect(name)
   if loading.is_in_file() then return end
   local replay = core_request.replays[core.self()]
   if replay.bug then core.exit(replay.bug) end
+
   local err = core.make_error("not_deterministic", EFFECT:format(name))
   replay.bug = bug_of(err, debug.traceback(nil, 2)).value
   error(err, 0)
@@ -359,11 +376,13 @@ end
 function Replay:resume()
   local me = core.self()
   self.slice_end_ms = core.now() + SLICE_MS
+
   core_request.replays[me] = self
   core.set_effect_hook(refuse_effect)
   local ok, command = coroutine.resume(self.thread)
   core.set_effect_hook(nil)
   core_request.replays[me] = nil
+
   if self.bug then return { kind = "bug", value = self.bug } end
   if not ok then return bug_of(command, debug.traceback(self.thread)) end
   if type(command) == "table" and command.kind then return command end

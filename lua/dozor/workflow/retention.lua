@@ -28,6 +28,7 @@ local function redacted(row, names)
       value = nil
       has_changed = row[field] ~= nil
     end
+
     if has_changed then
       copy = copy or util.merge({}, row)
       copy[field] = value
@@ -44,6 +45,7 @@ function M.close_run(turn)
   local keep_ms = run.keep_history_ms or definition.keep_history_ms
   if turn.workflow.status == "failed" then run.keep_history_ms = keep_ms end
   history.expire(turn.activation, last_seq, keep_ms - age_ms)
+
   if not definition.redact then return end
   run.redacting = { after = run.redacting and run.redacting.after or run.first_seq - 1, through = last_seq }
 end
@@ -75,6 +77,7 @@ function M.retry_error(turn, rows)
   if not rows or turn.has_expired then
     return { code = "already_finished", message = "the workflow has ended, and its history has expired" }
   end
+
   if names and turn.run.redacting then
     for _, row in ipairs(rows) do
       if redacted(row, names) then
@@ -93,6 +96,7 @@ function M.redact_page(turn)
   local run = turn.run
   local range = run.redacting
   if not range then return end
+
   local page = core_request.without_flush(history.read, turn.activation.key, range.after)
   for _, entry in ipairs(page) do
     local row = entry.seq <= range.through and redacted(entry.row, turn.definition.redact or {})
@@ -102,6 +106,7 @@ function M.redact_page(turn)
     end
     range.after = entry.seq
   end
+
   if not page[1] or range.after >= range.through then run.redacting = nil end
 end
 
@@ -116,6 +121,7 @@ local function forget_children(run)
     end
   end
   run.abandoned = nil
+
   local count = 0
   for _, supervisor in ipairs(util.sorted_keys(run.child_supervisors or {})) do
     local prefix = paths.of_address(process.address(supervisor, run.key))
@@ -148,10 +154,12 @@ local function time_to_forget(turn)
   local workflow, run, keep_ms = turn.workflow, turn.run, turn.definition.keep_ms
   if run.forgets_at_end then return turn.now end
   if not workflow.status then return run.forget_at or math.huge end
+
   local has_just_ended = workflow.ended_at == turn.now
   if keep_ms and has_just_ended then run.forget_at = run.forget_at or turn.now + keep_ms end
   local at = M.expires_at(workflow, keep_ms)
   if at > turn.now or turn.activation.is_listed or not turn.activation.is_unit then return at end
+
   local supervisor = paths.parse_address("<@" .. turn.activation.key .. ">")
   return M.expires_at(workflow, coordinator.call("keep_ms", supervisor))
 end
@@ -163,8 +171,10 @@ function M.settle(turn)
   local workflow, run = turn.workflow, turn.run
   local redact_at = run.redacting and turn.now or math.huge
   if machine.is_unfinished(workflow) then return redact_at end
+
   local forget_at = time_to_forget(turn)
   if forget_at > turn.now then return math.min(forget_at, redact_at) end
+
   if not forget_children(run) then return turn.now end
   process.forget()
   return math.huge

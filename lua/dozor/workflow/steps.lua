@@ -99,6 +99,7 @@ end
 local function complete(decision, row)
   local run = decision.run
   local step = assert(run.step)
+
   row.type = "step"
   row.kind = step.kind
   row.name = row.name or step.name
@@ -110,10 +111,12 @@ local function complete(decision, row)
   row.items = step.items
   row.began_at = step.began_at
   row.ended_at = decision.now
+
   if row.status == "cancelled" then
     row.error = cancellation_of(step)
     decision.workflow.cancellation = "raised"
   end
+
   append(decision, row)
   act(decision, "count_step", row)
   run.steps = run.steps + 1
@@ -144,10 +147,12 @@ local function end_task(decision, task, row)
   table.remove(step.tasks, (select(2, M.find_task(step, task.index))))
   if not step.supervisor then row.attempts = task.attempts end
   if row.status ~= "failed" and step.error_index == task.index then row.last_error = step.error end
+
   if not step.items then
     row.generation = task.generation
     return complete(decision, row)
   end
+
   step.items[row.status] = step.items[row.status] + 1
   row.type = "item"
   row.name = step.name
@@ -207,11 +212,13 @@ function M.end_attempt(decision, task, command, outcome)
   if outcome.status == "done" then
     return end_task(decision, task, { status = "done", result = outcome.result })
   end
+
   ---@cast err -?
   if outcome.verdict == "final" then
     if step.kind == "call" then return end_task(decision, task, { status = "failed", error = err }) end
     return give_up(decision, task, err)
   end
+
   if outcome.verdict == "bug" then
     task.attempts = task.attempts - 1
   elseif outcome.verdict == "postponed" then
@@ -219,6 +226,7 @@ function M.end_attempt(decision, task, command, outcome)
   elseif step.kind ~= "call" and (err.final == true or not has_attempts_left(task, command)) then
     return give_up(decision, task, step_failed(step, task, err))
   end
+
   note_failure(step, task, err)
   task.state = "waiting"
   task.wake_at = decision.now + decision.delay_ms(command.backoff, task.failures, err)
@@ -257,6 +265,7 @@ local function begin_task(decision, step, command)
   local task = { index = step.next, state = "running", attempts = 0, failures = 0, began_at = decision.now }
   table.insert(step.tasks, task)
   if not step.supervisor then return begin_attempt(decision, task, command) end
+
   local run = decision.run
   run.child_supervisors = run.child_supervisors or {}
   run.child_supervisors[step.supervisor] = ""
@@ -268,6 +277,7 @@ end
 ---@return { supervisor: string, ids: string[] }?
 function M.children_of(run)
   if not (run.step and run.step.supervisor) then return nil end
+
   local children = { supervisor = run.step.supervisor, ids = {} }
   for i, task in ipairs(run.step.tasks) do
     children.ids[i] = M.key_of(run, task.index)
@@ -291,6 +301,7 @@ local function advance_task(decision, step, task, command)
     act(decision, "kill_attempts")
     return end_task(decision, task, { status = "cancelled" })
   end
+
   if task.state == "running" then return end
   if task.state == "lost" and not has_attempts_left(task, command) then
     local text =
@@ -301,9 +312,11 @@ local function advance_task(decision, step, task, command)
       { code = "outcome_unknown", message = text:format(step.name), step = step.name }
     )
   end
+
   if task.state == "waiting" and step.is_cancelling then
     return end_task(decision, task, { status = "cancelled" })
   end
+
   if not decision.run.is_paused and task.wake_at <= decision.now and admit(decision, step) then
     begin_attempt(decision, task, command)
   end
@@ -323,6 +336,7 @@ local function begin_tasks(decision, step, command)
       decision.has_more = true
       return
     end
+
     if not decision.journal.items[step.next] then -- `retry` skips the items that have succeeded
       if not admit(decision, step) then return end
       begin_task(decision, step, command)
@@ -337,6 +351,7 @@ local function list_failed(decision, step)
   for _, item in pairs(decision.journal.items) do
     if item.status == "failed" and item.index < (first and first.index or math.huge) then first = item end
   end
+
   local text = "the step '%s' has failed in %d of %d items"
   text = text:format(step.name, step.items.failed, step.items.total)
   return { code = "step_failed", message = text, step = step.name, cause = first and first.error }
@@ -347,14 +362,19 @@ local function advance_tasks(decision, step, command)
     M.cancel_children(decision)
     step.is_cancelling = true
   end
+
+  -- The loop runs backwards, because a task that ends is removed from the list.
   for position = #step.tasks, 1, -1 do
     advance_task(decision, step, step.tasks[position], command)
   end
   if not decision.run.step then return end
+
   if not decision.run.is_paused then begin_tasks(decision, step, command) end
   if step.tasks[1] or has_unbegun_task(step, command) then return end
+
   if step.is_cancelling then return complete(decision, { status = "cancelled" }) end
   if not is_over_limit(step, command) then return complete(decision, { status = "done" }) end
+
   local err = list_failed(decision, step)
   act(decision, "warn", GIVEN_UP, step.name, err)
   complete(decision, { status = "failed", error = err })
@@ -391,6 +411,7 @@ local function advance_wait(decision, step, command)
   local deadline = step.deadline or math.huge
   local is_cancelled_in_time = is_cancelled(decision.workflow, command)
     and decision.run.cancelled_at <= deadline
+
   if step.kind == "wait" then
     step.name = command.name
     step.names = command.names
@@ -400,6 +421,7 @@ local function advance_wait(decision, step, command)
     end
     step.has_signal = nil -- new code may no longer wait for the signal that had come
   end
+
   if is_cancelled_in_time then return complete(decision, { status = "cancelled" }) end
   if deadline <= math.min(decision.now, decision.expires_until or 0) then
     complete(decision, { status = "done" })
@@ -433,6 +455,7 @@ function M.mismatch_of(step, command)
     local arguments = step.to and "address or message" or "list or input"
     err = mismatch("the step '%s' was saved with another %s", step.name, arguments)
   end
+
   if err then err.step = command.name or step.name end
   return err
 end
@@ -445,6 +468,7 @@ local function limit_error(decision, command)
       .. "32 MiB, so use flow.continue_as_new before it"
     return { code = "too_many_steps", message = text:format(command.name, rows, run.bytes / 1024) }
   end
+
   if run.has_warned or rows <= M.MAX_ROWS / 2 and run.bytes <= M.MAX_BYTES / 2 then return nil end
   run.has_warned = true
   act(
@@ -466,6 +490,7 @@ function M.new(source, now)
   step.began_at = now
   step.tasks = {}
   step.next = 1
+
   if IS_LIST[step.kind] then
     step.items =
       { total = source.list and #source.list or source.items.total, done = 0, failed = 0, cancelled = 0 }
@@ -484,12 +509,14 @@ function M.advance(decision, command)
     if run.is_paused and not will_be_cancelled then return nil end
     local err = not will_be_cancelled and limit_error(decision, command)
     if err then return err end
+
     run.step = M.new(command, decision.now)
     run.step.deadline = command.wait_ms and math.ceil(decision.now + command.wait_ms)
     decision.workflow.step = command.name
     decision.workflow.items = nil
     if command.kind == "wait" then act(decision, "expect_signals") end
   end
+
   local step = assert(run.step)
   if step.kind == "enqueue" then
     act(decision, "enqueue", command.address, command.message)

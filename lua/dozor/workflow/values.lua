@@ -47,6 +47,7 @@ end
 local function count_entries(value, depth)
   if type(value) ~= "table" then return 0 end
   if depth == 0 then return nil end
+
   local count = 0
   for key, item in next, value do
     local in_item, in_key = count_entries(item, depth - 1), count_entries(key, depth - 1)
@@ -66,11 +67,13 @@ end
 function M.measure(value, name, limit)
   local ok, packed = pcall(core.pack, value, name) ---@type boolean, any
   if not ok then return nil, { code = packed.code, message = packed.message } end
+
   local bytes = core.stored_size(packed)
   if bytes > limit.bytes then
     local text = ("%s is %d bytes; the limit is %d KiB"):format(name, bytes, limit.bytes / KIB)
     return nil, { code = "too_large", message = text }
   end
+
   local entries = count_entries(value, limit.depth)
   if not entries then
     local text = ("%s is nested more than %d levels deep"):format(name, limit.depth)
@@ -80,6 +83,7 @@ function M.measure(value, name, limit)
     local text = ("%s has %d values; the limit is %d"):format(name, entries, limit.entries)
     return nil, { code = "too_large", message = text }
   end
+
   return bytes, packed
 end
 
@@ -94,18 +98,22 @@ function M.error_of(raised)
   local code = type(reason.code) == "string" and reason.code or "error"
   local message = type(reason.message) == "string" and reason.message or code:gsub("_", " ")
   local err = { code = code:sub(1, 100), message = message:sub(1, TEXT_BYTES) }
+
   local fields = {}
   for name, value in pairs(reason) do
     local is_other = type(name) == "string" and not err[name] and name ~= "traceback"
     local bytes = is_other and M.measure(value, name, FIELD_LIMIT)
     if bytes then fields[#fields + 1] = { name = name, bytes = #name + bytes } end
   end
+
+  -- The smallest fields come first, so that as many as possible fit.
   table.sort(fields, function(a, b) return a.bytes < b.bytes or a.bytes == b.bytes and a.name < b.name end)
   local room = ERROR_BYTES
   for _, field in ipairs(fields) do
     room = room - field.bytes
     if room >= 0 then err[field.name] = M.copy(reason[field.name]) end
   end
+
   return err
 end
 
@@ -115,6 +123,7 @@ end
 ---@return table
 function M.child_error(err)
   if M.measure(err, "the error", M.LIMITS.child_error) then return err end
+
   local short, root = M.error_of(err), err
   while type(root.cause) == "table" do
     root = root.cause

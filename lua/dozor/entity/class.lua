@@ -58,6 +58,7 @@ local function members_of(class, depth)
   local parent = type(meta) == "table" and rawget(meta, "__index")
   local inherits = type(parent) == "table" and parent ~= class and depth < MAX_DEPTH
   local members = inherits and members_of(parent, depth + 1) or {}
+
   for name, value in pairs(class) do
     if type(name) ~= "string" then fail("class", "the key %s is not a name", tostring(name)) end
     if name == "id" then
@@ -75,6 +76,7 @@ local function copy(value, depth)
   if depth > MAX_DEPTH then
     fail("class", "a field contains itself, or is nested more than 32 levels deep")
   end
+
   local result = {}
   for key, item in pairs(value) do
     result[key] = copy(item, depth + 1)
@@ -93,6 +95,7 @@ end
 --- Returns an option that lists operations or fields as a set.
 local function read_names(argument, list, known, noun)
   if list == nil then return {} end
+
   local expected = ("a list of %ss"):format(noun)
   if type(list) ~= "table" then check.fail(argument, expected, list) end
   for i, name in pairs(list) do
@@ -126,10 +129,12 @@ local function read_operations(methods, options)
   for name in pairs(accepts) do
     check_known("options.accepts", name, names, "operation")
   end
+
   local creates = read_names("options.created_by", options.created_by, names, "operation")
   if options.created_by and not next(creates) then
     check.fail("options.created_by", "a list of at least one operation", options.created_by)
   end
+
   local by_name = {}
   for name, method in pairs(methods) do
     local operation = { run = method }
@@ -139,6 +144,7 @@ local function read_operations(methods, options)
     end
     by_name[name] = operation
   end
+
   return by_name, names
 end
 
@@ -156,6 +162,7 @@ local function shape_of(class, options)
     local group = type(value) == "function" and shape.methods or shape.saved
     group[name] = value
   end
+
   for name in pairs(read_names("options.unsaved", options.unsaved, util.sorted_keys(shape.saved), "field")) do
     shape.unsaved[name] = shape.saved[name]
     shape.saved[name] = nil
@@ -204,6 +211,7 @@ end
 local function initializer(shape, init)
   local get, set = accessors(shape)
   local has_unsaved = next(shape.unsaved) ~= nil
+
   return function(...)
     local key = activations.current().key
     local meta = { __index = get, __newindex = set, id = key and paths.last(key) }
@@ -219,6 +227,7 @@ local function checked_upgrade(shape, upgrade)
   return function(fields, version)
     local old_names = type(fields) == "table" and util.merge({}, fields) or {}
     local upgraded = upgrade(fields, version)
+
     local result = upgraded == nil and fields or upgraded
     if type(result) == "table" then
       for name in pairs(result) do
@@ -228,6 +237,7 @@ local function checked_upgrade(shape, upgrade)
         end
       end
     end
+
     return upgraded
   end
 end
@@ -257,6 +267,7 @@ local function finish(operation, name, ok, reply, ...)
     if is_refusal(reply) then return refuse(reply) end
     error(reply, 0)
   end
+
   if select("#", ...) > 0 then fail_second_result(operation, name) end
   if operation.creation == "creates" then
     record.allow_creation(activations.current(), reply ~= core.NOREPLY)
@@ -286,11 +297,13 @@ local function dispatch(entity, self, message, context)
   local name, argument = parse(message)
   local operation = entity.operations[name]
   if not operation then return refuse_unknown(entity, message) end
+
   local err = operation.error_of and operation.error_of(argument)
   if err then return refuse(refusals.of_schema(err)) end
   if operation.creation == "requires" and record.is_missing(activations.current()) then
     return refuse_missing(self)
   end
+
   return finish(operation, name, xpcall(operation.run, with_traceback, self, argument, context))
 end
 
@@ -344,12 +357,15 @@ end
 function M.entity(class, options)
   if type(class) ~= "table" then check.fail("class", "a table of fields and operations", class) end
   options = read_options(options)
+
   local shape = shape_of(class, options)
   local initial = copy(shape.saved, 0)
   core.pack(initial, "class") -- raises for a value that cannot be saved
+
   local entity = { must_be_created = options.created_by ~= nil, initial_digest = core.digest(initial) }
   entity.warnings = check_callback_names(shape.methods, options)
   entity.operations, entity.names = read_operations(shape.methods, options)
+
   if options.history ~= nil then
     saved_state.check_history("options.history", options.history)
     local declared = util.append(util.sorted_keys(shape.saved), entity.names)
@@ -358,6 +374,7 @@ function M.entity(class, options)
       read_names("options.history.except", options.history.except, entity.names, "operation")
     end
   end
+
   local behavior = {
     [behaviors.ENTITY] = entity,
     [behaviors.IDLE_TIMEOUT] = behaviors.DEFAULT_IDLE_TIMEOUT_MS,
@@ -375,11 +392,13 @@ function M.entity(class, options)
     handle_cast = function(message, self, delivery) dispatch(entity, self, message, delivery) end,
     handle_info = info_handler(entity, options.handle_info),
   }
+
   local terminate = options.terminate
   if terminate then behavior.terminate = function(reason, self) terminate(self, reason) end end
   for _, name in ipairs(entity.names) do
     behavior.operations[name] = { accepts = options.accepts and options.accepts[name] }
   end
+
   return behavior
 end
 

@@ -51,11 +51,13 @@ local function new_kind(kind)
 
   local function new_method(methods, name)
     if type(name) ~= "string" then return nil end
+
     local function method(self, argument, extra)
       if getmetatable(self) ~= meta then fail(NEEDS_COLON, "dozor", kind, name) end
       if extra ~= nil then fail(ONE_ARGUMENT, name) end
       return senders[kind](self[1], message_of(name, argument), self[2])
     end
+
     if cached < MAX_CACHED_METHODS then
       cached = cached + 1
       methods[name] = method
@@ -91,12 +93,14 @@ end
 
 function senders.ref(address, message, options)
   core.check_effect "dozor.ref"
+
   local timeout_ms = options or nil
   if type(options) == "table" then
     if options.retry or options.id then return process.call(address, message, options) end
     if options.retry == false then return process.call(address, message, options.timeout_ms) end
     timeout_ms = options.timeout_ms
   end
+
   return ports.address.call_once(address, message, timeout_ms, repeatable_sender())
 end
 
@@ -108,6 +112,7 @@ local Ref = new_kind "ref"
 function M.ref(supervisor, id, options, extra)
   check_not_nested(options)
   if extra ~= nil then check.fail("argument #4", "absent in dozor.ref(supervisor, id, options)", extra) end
+
   local address = process.address(supervisor, id)
   if type(options) == "table" then
     local is_checked_by_call = options.retry or options.id
@@ -115,6 +120,7 @@ function M.ref(supervisor, id, options, extra)
   elseif options ~= nil then
     check.time("options", options)
   end
+
   return setmetatable({ address, options or false, print }, Ref)
 end
 
@@ -126,6 +132,7 @@ local function check_message(address, message)
   local supervisor = shared_specs.get(assert(name))
   local child = supervisor and (supervisor.children[id] or supervisor.template)
   if not child then return end
+
   local behavior = shared_specs.behavior_of(child)
   local entity = behavior and behavior[behaviors.ENTITY]
   local err = entity and operations.error_of(entity, child.behavior, message)
@@ -158,6 +165,7 @@ end
 ---@param misuse fun(err: dozor.Error) reports a bug, and does not return
 function M.of_workflow(kind, address, send, misuse)
   local function report(text, ...) misuse(core.make_error("bad_argument", text:format(...))) end
+
   local function method(reference, name)
     return function(self, argument, extra)
       if self ~= reference then report(NEEDS_COLON, "flow", kind, name) end
@@ -165,7 +173,9 @@ function M.of_workflow(kind, address, send, misuse)
       return send(address, message_of(name, argument))
     end
   end
+
   local function assign(_, name) report(NO_ASSIGNMENT, tostring(name)) end
+
   return setmetatable({ print }, {
     __index = method,
     __newindex = assign,

@@ -11,6 +11,7 @@ local READ_BYTES, MAX_BYTES = 4096, 300
 local function after_quoted(sql, at, has_escapes)
   local quote = sql:sub(at, at)
   local special = has_escapes and "['\\]" or quote
+
   local found = sql:find(special, at + 1)
   while found do
     local is_escape = sql:sub(found, found) == "\\" or sql:sub(found + 1, found + 1) == quote
@@ -27,6 +28,7 @@ local function after_escaped_string(sql, at)
   while sql:find("^%s", position) or sql:find("^%-%-", position) do
     position = sql:match("^%s+()", position) or sql:match("^[^\r\n]*()", position)
   end
+
   if sql:find("^'", position) then return after_escaped_string(sql, position) end
   return after
 end
@@ -55,6 +57,7 @@ local function read_token(sql, at)
   if sql:find('^"', at) then return after_quoted(sql, at) end
   if sql:find("^%-%-", at) then return sql:match("^[^\r\n]*()", at), " " end
   if sql:find("^/%*", at) then return after_comment(sql, at), " " end
+
   local parameter = sql:match("^%$%d+()", at)
   if parameter then return parameter end
   local tag = sql:match("^%$[%w_\128-\255]*%$", at)
@@ -74,6 +77,7 @@ function M.of(sql)
     parts[#parts + 1] = replacement or head:sub(at, after - 1)
     at = after
   end
+
   local line = table.concat(parts):gsub("%s+", " "):gsub("^ ", ""):gsub(" $", "")
   local is_truncated = #line > MAX_BYTES or #head < #sql
   return core.printable(line:sub(1, MAX_BYTES)) .. (is_truncated and "..." or "")

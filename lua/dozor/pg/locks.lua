@@ -60,6 +60,7 @@ local function open_and_ask(url, sql, parameter, must_be_primary)
   connection.source = nil
   connection.keeps_settings = true
   if must_be_primary then connection.settings.target_session_attrs = "read-write" end
+
   local ok, rows = pcall(connection.query, connection, sql, { parameter }, TIMEOUT_MS)
   connection:close()
   return ok and rows or {}
@@ -102,6 +103,7 @@ end
 ---@return string
 function M.describe(blocker)
   if blocker.session == 0 then return "a prepared transaction (see pg_prepared_xacts)" end
+
   local parts = { ("session %d (%s)"):format(blocker.session, blocker.client or "?") }
   parts[#parts + 1] = blocker.state
   if blocker.age_ms then
@@ -115,11 +117,13 @@ end
 ---@param name string
 function M.log_store_blocker(name)
   if not pcall(process.register, name) then return end
+
   local blocker = M.store_blocker()
   if not blocker then -- a transaction that has locked rows may still be too young
     process.sleep(1000)
     blocker = M.store_blocker()
   end
+
   if blocker and blocker.awaits_standby then
     log.warn(M.STANDBY_WAIT)
   elseif blocker then
@@ -128,6 +132,7 @@ function M.log_store_blocker(name)
       { lock = blocker.lock, cause = M.describe(blocker) }
     )
   end
+
   process.sleep(STORE_PERIOD_MS)
 end
 

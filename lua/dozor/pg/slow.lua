@@ -53,8 +53,10 @@ end
 function M.handle_cast(statement, state)
   remove(state, statement.pid)
   if statement.has_ended then return end
+
   state.running[statement.pid] = statement
   state.monitors[statement.pid] = process.monitor(statement.pid)
+
   if not (statement.is_logged and statement.session) then return end
   state.unexplained[statement.pid] = statement
   if state.is_explaining then return end

@@ -69,6 +69,7 @@ local function log_slow(pool, text)
   end
   period.is_logged[key] = true
   period.count = period.count + 1
+
   local fields = { pool = pool, statement = text, left_out = left_out > 0 and left_out or nil }
   left_out = 0
   log.warn("an SQL statement has been running for more than a second", fields)
@@ -90,6 +91,7 @@ function M.report_slow(statement, session)
   statement.slow_at = nil
   slow:inc(1, source.labels)
   if log_slow(source.labels.pool, text) then statement.logged_text = text end
+
   add_to_list {
     pid = core.self(),
     pool = source.pool,
@@ -108,6 +110,7 @@ local function record(statement, code)
   durations:observe(took_ms / 1000, labels)
   if code then failures:inc(1, { pool = labels.pool, code = code }) end
   if not statement.slow_at then slow:dec(1, labels) end
+
   if not statement.logged_text then return end
   log.warn("a slow SQL statement has ended", {
     pool = labels.pool,
@@ -139,6 +142,7 @@ function M.begin(source, sql)
     source.labels = { pool = pool and pool_names.of(pool, process.info(pool)) or pool_names.NONE }
     slow:inc(0, source.labels)
   end
+
   local now = core.now()
   local statement = { source = source, sql = sql, began_ms = now, slow_at = now + SLOW_MS }
   io.resources()[statement] = record_cancelled

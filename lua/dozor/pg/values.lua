@@ -20,6 +20,7 @@ local MAX_DIMENSIONS = 6 -- PostgreSQL's limit
 local function exact_number(text)
   local value = tonumber(text) --[[@as number]]
   if not text:find(".", 1, true) then return math.abs(value) < 2 ^ 53 and value or text end
+  -- A double preserves any decimal number with up to 15 significant digits.
   return #text:gsub("%f[0]0+$", ""):gsub("%D", ""):gsub("^0+", "") <= 15 and value or text
 end
 
@@ -37,6 +38,7 @@ end
 local function decode_json(text)
   local ok, result = pcall(core.json_decode_trusted, text)
   if ok then return result end
+
   local code = type(result) == "table" and result.code
   if code == "bad_argument" then return text end
   -- `overloaded` would tell the caller that the statement has not been executed.
@@ -86,6 +88,7 @@ local function read_element(array, text, at)
     at = at + #value
     if value == "NULL" then return json.null, at end
   end
+
   if array.element.decode then value = array.element.decode(value) end
   return value, at
 end
@@ -96,10 +99,12 @@ end
 function M.array_of(element, delimiter)
   local array = { element = element, delimiter = delimiter }
   array.unquoted = "^[^}" .. delimiter:gsub("%p", "%%%0") .. "]+"
+
   function array.decode(text)
     local start = text:find("{", 1, true) -- skip any bounds, such as [0:2]=
     return (read_element(array, text, start))
   end
+
   return array
 end
 
@@ -121,6 +126,7 @@ local function scalar_text(argument, value)
   if kind == "boolean" then return tostring(value) end
   if kind == "table" then return json.encode(value) end
   if kind == "cdata" then return (tostring(value):gsub("U?LL$", "")) end
+
   if kind ~= "string" or value:find("\0", 1, true) then
     check.fail(argument, "a value with no NUL bytes (use postgres.bytes for bytea)", value)
   end
@@ -129,6 +135,7 @@ end
 
 local function array_text(argument, list, array, dimension)
   if dimension > MAX_DIMENSIONS then check.fail(argument, "an array of at most 6 dimensions", list) end
+
   local items = {}
   for _ in pairs(list) do
     local position = #items + 1
@@ -142,6 +149,7 @@ local function array_text(argument, list, array, dimension)
       items[position] = text and '"' .. text:gsub('["\\]', "\\%0") .. '"' or "NULL"
     end
   end
+
   return "{" .. table.concat(items, array.delimiter) .. "}"
 end
 

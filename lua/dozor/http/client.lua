@@ -62,12 +62,14 @@ local function read_headers(given)
   local headers = {}
   if given == nil then return headers end
   if type(given) ~= "table" then check.fail_secret("headers", "a table of names and values", given) end
+
   for name, value in pairs(given) do
     if type(name) ~= "string" or not name:find(TOKEN) then
       check.fail_secret("a key of headers", 'a header name, such as "content-type"', name)
     end
     headers[name:lower()] = header_value(name, value)
   end
+
   headers["content-length"] = nil -- libcurl computes it from the body
   return headers
 end
@@ -95,11 +97,13 @@ local function read_body(request, options)
     body = core.json_encode(options.json)
     request.headers["content-type"] = request.headers["content-type"] or "application/json"
   end
+
   if method == nil then method = body and "POST" or "GET" end
   if type(method) ~= "string" or not method:find(TOKEN) then
     check.fail("method", 'an HTTP method, such as "POST"', method)
   end
   request.method = method:upper()
+
   if body and request.method == "HEAD" then check.fail_secret("body", "omitted in a HEAD request", body) end
   if not body and HAS_BODY[request.method] then body = "" end
   request.body = body
@@ -109,6 +113,7 @@ local function read_request(options)
   if type(options) == "string" then options = { url = options } end
   if type(options) ~= "table" then check.fail("request", "a URL or a table with a url", options) end
   check.options("request", options, OPTIONS)
+
   local origin = type(options.url) == "string" and origin_of(options.url)
   if not origin then check.fail_secret("url", "an http:// or https:// URL without spaces", options.url) end
   if options.timeout_ms ~= nil then check.time("timeout_ms", options.timeout_ms) end
@@ -116,6 +121,7 @@ local function read_request(options)
   if options.public_only ~= nil and type(options.public_only) ~= "boolean" then
     check.fail("public_only", "true or false", options.public_only)
   end
+
   local request = {
     url = options.url,
     origin = origin,
@@ -155,6 +161,7 @@ local function parse_head(head)
   if head:find("\n ", 1, true) or head:find("\n\t", 1, true) then
     head = head:gsub("\r?\n[ \t]+", " ") -- a folded line continues the previous one: RFC 9112, 5.2
   end
+
   for name, value in head:gmatch "\n([^:%s]+):[ \t]*([^\r\n]*)" do
     name, value = name:lower(), value:match "^.*[^ \t]" or ""
     if not headers[name] and name ~= "set-cookie" then
@@ -164,6 +171,7 @@ local function parse_head(head)
       table.insert(headers[name], value)
     end
   end
+
   for name, values in pairs(headers) do -- cookies cannot be joined: RFC 9110, 5.3
     if type(values) == "table" and name ~= "set-cookie" then headers[name] = table.concat(values, ", ") end
   end
@@ -175,6 +183,7 @@ M.parse_head = parse_head
 local function decoded_headers(request, status, head, body)
   local headers = parse_head(head)
   if request.method == "HEAD" or NO_CONTENT[status] then return headers end
+
   headers["content-encoding"] = nil
   headers["transfer-encoding"] = nil
   headers["content-length"] = tostring(#body)
@@ -186,6 +195,7 @@ end
 local function json_of(request, headers, body, decode)
   local media_type = (headers["content-type"] or ""):match "^[^;%s]*"
   if not body or not media_type:lower():find "[/+]json$" then return nil end
+
   local ok, value = pcall(decode, body)
   if ok then return value end
   local is_invalid = type(value) == "table" and value.code == "bad_argument"
@@ -205,6 +215,7 @@ local function header_lines(headers)
     -- Libcurl's syntax for an empty value is "name;".
     lines = lines .. name .. (value:find "%S" and ": " .. value or ";") .. "\n"
   end
+
   for name, value in pairs(DEFAULT_HEADERS) do
     if not headers[name] then lines = lines .. name .. ":" .. value .. "\n" end
   end
@@ -226,6 +237,7 @@ local function transfer(request, deadline)
     request.max_body_bytes,
     request.public_only
   )
+
   if outcome == "timeout" then fail_timeout(request) end
   if outcome == "cannot_wait" then
     local why = "cannot wait for a response inside table.sort, string.gsub, a finaliser or a callback"
@@ -246,6 +258,7 @@ local function drop_credentials(request)
   for _, name in ipairs(CROSS_ORIGIN_HEADERS) do
     kept[name] = request.headers[name]
   end
+
   request.headers = kept
   request.cert_file = nil
   request.key_file = nil
@@ -259,6 +272,7 @@ local function redirect(request, status, location)
   if is_https(request.origin) and not is_https(origin) then
     fail(request, "tls_failed", "refused a redirect from HTTPS to " .. origin)
   end
+
   local is_see_other = status == 303 and request.method ~= "HEAD"
   local is_moved_post = status < 303 and request.method == "POST"
   if is_see_other or is_moved_post then
@@ -267,6 +281,7 @@ local function redirect(request, status, location)
     headers["content-type"] = nil
     headers["content-encoding"] = nil
   end
+
   if origin ~= request.origin then drop_credentials(request) end
   request.url = location
   request.origin = origin
@@ -282,11 +297,13 @@ local function send(request)
       if code == "bad_argument" and redirects > 0 then code = "connect_failed" end
       fail(request, code, message)
     end
+
     if not (location and REDIRECTS[status] and request.max_redirects > 0) then
       return response_of(request, status, decoded_headers(request, status, head, body), body)
     end
     redirect(request, status, location)
   end
+
   fail(request, "too_large", ("more redirects than max_redirects (%d)"):format(request.max_redirects))
 end
 
@@ -309,6 +326,7 @@ local function call_stub(request)
     body = request.body or "",
     json = json_of(request, request.headers, request.body, core.json_decode_omitting_nulls),
   })
+
   if not delivered and ok.code == "timeout" then fail_timeout(request) end
   if not delivered then
     fail(request, "connect_failed", "the test.http handler has exited: " .. ok.message)
@@ -319,6 +337,7 @@ local function call_stub(request)
     local message = "the response body is larger than max_body_bytes (%d)"
     fail(request, "too_large", message:format(request.max_body_bytes))
   end
+
   return response_of(request, reply.status, reply.headers, reply.body)
 end
 
@@ -361,18 +380,22 @@ function M.send_unmeasured(options) return send(read_request(options)) end
 function M.request(options)
   core.check_effect "dozor.http.request"
   local request = read_request(options)
+
   runtime_settings.catch_up()
   if core.simulated and not M.handler then
     fail_unanswered(request, "tests and simulations have no network")
   end
+
   gate.pass()
   begin_measurement(request)
   add_trace_headers(request)
+
   local ok, result = pcall(M.handler and call_stub or send, request)
   if not ok then
     core.end_measurement(type(result) == "table" and tostring(result.code) or "error")
     error(result, 0)
   end
+
   core.describe_span(nil, "http.response.status_code", result.status)
   core.end_measurement(result.status >= 500 and tostring(result.status) or nil)
   return result

@@ -52,6 +52,7 @@ function M.statuses(given)
       check.fail("routes.errors." .. code, "a status from 400 to 599, or false", status)
     end
   end
+
   return util.merge(util.merge({}, DEFAULTS), given)
 end
 
@@ -70,9 +71,11 @@ local function find_invalid_id(value, err)
     local _, own_err = pcall(check.fail, "id", "", value) ---@type boolean, any
     return own_err.got == err.got and "" or nil
   end
+
   if type(value) ~= "table" then return end
   for _, key in ipairs(util.sorted_keys(value)) do
     local rest = find_invalid_id(value[key], err)
+    -- The path is for a JSON client, so its indexes begin at 0.
     if rest then return (type(key) == "number" and ("[%d]"):format(key - 1) or "." .. key) .. rest end
   end
 end
@@ -102,6 +105,7 @@ local function blame_client(err, request)
     return M.invalid_input("limit must be " .. err.expected, "limit")
   end
   if err.field then return M.invalid_input(("the value for %s is not valid"):format(err.field), err.field) end
+
   local is_string = type(err.got) == "string" and (err.got == "a string" or err.got:sub(1, 1) == '"')
   if not is_string then return err end
   if err.argument == "options.id" then return M.invalid_input "the request id must have 1 to 255 bytes" end
@@ -136,14 +140,17 @@ local function string_or_nil(value) return type(value) == "string" and value or 
 ---@return integer? status, table? body
 function M.describe(statuses, err, request)
   if type(err) ~= "table" then return nil end
+
   if err.code == "bad_argument" then err = blame_client(err, request) end
   if is_crash_on_id(err) then err = blame_id(err.reason, request) or err end
   local has_lost_node = err.code == "call_failed" and err.reason == "noconnection"
   if has_lost_node and statuses.call_failed == nil then
     err = { code = "noconnection", message = err.message }
   end
+
   local status = statuses[err.code]
   if not status then return nil end
+
   local body = { code = err.code, message = MESSAGES[err.code] }
   if status >= 500 then
     log_failure(err, request, status)

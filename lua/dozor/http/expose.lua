@@ -29,6 +29,7 @@ local PARAMETERS = { "supervisor", "id", "operation" }
 function M.read(lists)
   local expected = 'lists of operations by supervisor, as in { accounts = { "get" } }'
   if type(lists) ~= "table" or next(lists) == nil then check.fail("operations", expected, lists) end
+
   local exposed = {}
   for supervisor, names in pairs(lists) do
     if type(supervisor) ~= "string" then check.fail("operations", expected, names) end
@@ -38,6 +39,7 @@ function M.read(lists)
       if not util.is_integer(i, 1, #names) then check.fail(argument, "a list of operations", names) end
       check.text(("%s[%d]"):format(argument, i), name)
     end
+
     exposed[supervisor] = util.set_of(names)
   end
   return exposed
@@ -52,6 +54,7 @@ function M.check_route(pattern, before)
   for _, name in ipairs(PARAMETERS) do
     if not (pattern .. "/"):find("/:" .. name .. "/", 1, true) then check.fail("route", expected, pattern) end
   end
+
   if not before then
     check.fail("routes.before", "a function that authenticates the client and sets request.client", before)
   end
@@ -66,6 +69,7 @@ end
 local function find_open_object(rule, at)
   if type(rule) ~= "table" then return nil end
   if describes_object(rule) and rule.additionalProperties == nil then return at end
+
   for _, name in ipairs(util.sorted_keys(rule.properties or {})) do
     local found = find_open_object(rule.properties[name], at .. ".properties." .. name)
     if found then return found end
@@ -80,11 +84,13 @@ local function problem_of(behavior, name)
   if not (behavior[behaviors.ENTITY] or behavior[behaviors.WORKFLOW]) then
     return "its behaviour is not made by dozor.entity or dozor.workflow"
   end
+
   local operation = behavior.operations[name]
   if not operation then
     local advice = operations.advice(name, util.sorted_keys(behavior.operations), "operations")
     return "there is no such operation; " .. advice
   end
+
   local open = find_open_object(operation.accepts, "schema")
   return open and ("its %s describes an object, and must state additionalProperties"):format(open)
 end
@@ -108,6 +114,7 @@ function M.survey(supervisor, spec, names)
   for _, id in ipairs(util.sorted_keys(spec.children)) do
     children[#children + 1] = { id = id, child = spec.children[id] }
   end
+
   local targets, problems = {}, {}
   for _, name in ipairs(util.sorted_keys(names)) do
     local count = #targets
@@ -119,6 +126,7 @@ function M.survey(supervisor, spec, names)
     end
     if #targets == count then problems[#problems + 1] = cannot_expose(supervisor, name, problem) end
   end
+
   return targets, problems
 end
 
@@ -152,9 +160,11 @@ local function checker_of(supervisor, behavior, name)
   local known = behavior and behavior.operations
   local operation = known and known[name]
   if checkers[operation] then return checkers[operation] end
+
   if behavior and not operation then fail_not_found() end
   local problem = problem_of(behavior, name)
   if problem then error(cannot_expose(supervisor, name, problem), 0) end
+
   checkers[operation] = refuse_argument
   if operation.accepts ~= nil then
     checkers[operation] = schema.json_checker(operation.accepts, "accepts", "the request body")
@@ -170,6 +180,7 @@ local function request_id_of(request)
   if key == "" or #key > M.MAX_KEY_BYTES then
     error(http_errors.invalid_input("Idempotency-Key must have 1 to 255 bytes", "Idempotency-Key"))
   end
+
   local text = ("%d:"):format(#request.client) .. request.client .. key
   return "http:" .. crypto.hex_encode(crypto.sha256(text))
 end
@@ -188,6 +199,7 @@ end
 local function hide_workflow_details(state)
   local workflow = type(state) == "table" and state.workflow
   if not workflow then return end
+
   state.workflow = { status = workflow.status, step = workflow.step, items = workflow.items }
   if workflow.error == nil then return end
   local code = type(workflow.error) == "table" and workflow.error.code
@@ -205,6 +217,7 @@ local function call(behavior, request, argument)
   local params = request.params
   local is_workflow = behavior[behaviors.WORKFLOW]
   if is_workflow and params.operation == "start" then argument = workflow_input(argument) end
+
   local id = request_id_of(request)
   local reference = references.ref(params.supervisor, params.id, id and { id = id })
   local reply = reference[params.operation](reference, argument)
@@ -226,12 +239,14 @@ function M.server(exposed, statuses)
     if not spec then
       error(("dozor.http.expose lists '%s', which this node has not started"):format(supervisor), 0)
     end
+
     if not is_surveyed[spec] then
       is_surveyed[spec] = true
       for _, problem in ipairs(select(2, M.survey(supervisor, spec, exposed[supervisor]))) do
         diagnostics.report(problem)
       end
     end
+
     return shared_specs.behavior_of(spec.children[id] or spec.template or fail_not_found())
   end
 
@@ -239,13 +254,16 @@ function M.server(exposed, statuses)
     local supervisor, name = request.params.supervisor, request.params.operation
     if not (exposed[supervisor] and exposed[supervisor][name]) then fail_not_found() end
     local behavior = behavior_at(supervisor, request.params.id)
+
     local argument = request.json
     if argument == core.json_null then argument = nil end
     local invalid = checker_of(supervisor, behavior, name)(argument, request)
     if invalid then error(invalid) end
     if behavior.operations[name].accepts == nil then argument = nil end
+
     local ok, result = pcall(call, behavior, request, argument)
     if ok then return 200, result end
+
     local has_failed = behavior[behaviors.WORKFLOW] and name == "result" and result.is_reply
     if has_failed then return workflow_failure(statuses, result.code) end
     if not entity_class.is_refusal(result) or statuses[result.code] ~= nil then error(result, 0) end

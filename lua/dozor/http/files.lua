@@ -65,8 +65,10 @@ end
 --- Opens a file inside the root, or returns nil. A symbolic link may change between the check and the open,
 --- so the open file is checked again. The file is closed automatically if the process is killed.
 local function open(root, path)
+  -- Without O_NONBLOCK, opening a FIFO would block the worker.
   local fd = is_inside(root, path) and uv.fs_open(path, uv.constants.O_RDONLY + uv.constants.O_NONBLOCK, 0)
   if not fd then return nil end
+
   local file = { fd = fd, stat = uv.fs_fstat(fd) }
   io.resources()[file] = close
   if file.stat and is_inside(root, "/proc/self/fd/" .. fd) then return file end
@@ -95,6 +97,7 @@ local function send(http, file, name, request, from)
     ["x-content-type-options"] = "nosniff",
     etag = ('"%x-%x-%x"'):format(stat.mtime.sec, stat.mtime.nsec, stat.size),
   }
+
   if (request.headers["if-none-match"] or ""):find(headers.etag, 1, true) then
     return http.response { status = 304, headers = headers }
   end
@@ -102,6 +105,7 @@ local function send(http, file, name, request, from)
   if stat.size <= CHUNK_BYTES then
     return http.response { headers = headers, body = assert(uv.fs_read(file.fd, stat.size, 0)) }
   end
+
   process.reply(from, http.response { headers = headers, stream = true })
   stream(http, file, core.caller_of(from))
   return process.NOREPLY
@@ -132,21 +136,25 @@ end
 function M.route(http, folder)
   check.text("folder", folder)
   folder = locate(folder)
+
   return function(request, _, from)
     local name = request.params and request.params.rest or request.path
     local root = uv.fs_realpath(folder) -- resolved for each request, because a deployment may change a link
     if not root or not is_public(name) then return nil end
     root = root:gsub("/?$", "/", 1)
+
     local is_index = name == "" or name:sub(-1) == "/"
     if is_index then name = name .. "index.html" end
     local file = open(root, root .. name)
     if not file then return nil end
+
     local response
     if file.stat.type == "file" then
       response = send(http, file, name, request, from)
     elseif file.stat.type == "directory" and not is_index then
       response = redirect(http, request)
     end
+
     close(file)
     return response
   end

@@ -34,10 +34,12 @@ local function json_content(schema) return { ["application/json"] = { schema = s
 --- Copies a schema, so that an empty `required` is encoded as a list.
 local function exported(schema)
   if type(schema) ~= "table" then return schema end
+
   local copy = util.merge({}, schema)
   copy.required = schema.required and util.append(json.list(), schema.required)
   copy.items = exported(schema.items)
   copy.additionalProperties = exported(schema.additionalProperties)
+
   copy.properties = schema.properties and {}
   for name, field in pairs(schema.properties or {}) do
     copy.properties[name] = exported(field)
@@ -83,6 +85,7 @@ local function exposed_operation(target, statuses)
       causes[code] = nil
     end
   end
+
   local responses = error_responses(causes)
   responses["200"] = { description = "the operation's reply", content = json_content {} }
   local body = request_body(accepts == nil and EMPTY_OBJECT or accepts)
@@ -130,9 +133,11 @@ end
 function M.document(title, version, router, spec_of)
   local items, problems, omitted = {}, {}, {}
   local routes = util.sorted_values(router.routes, "pattern")
+
   for _, route in ipairs(routes) do
     if route.exposed then add_exposed(items, route, router.statuses, spec_of, problems) end
   end
+
   for _, route in ipairs(routes) do -- these come second, because a literal path takes precedence
     if not METHODS[route.pattern:match "^%u+"] then
       omitted[#omitted + 1] = route.pattern
@@ -140,6 +145,7 @@ function M.document(title, version, router, spec_of)
       add(items, route.pattern, {}, written_operation(route, router.statuses))
     end
   end
+
   local document = {
     openapi = "3.1.0",
     info = { title = title, version = tostring(version) },
@@ -158,6 +164,7 @@ end
 ---@return string
 function M.encode(value, indent)
   if type(value) ~= "table" or next(value) == nil then return core.json_encode_lossy(value) end
+
   indent = indent or "\n"
   local inner, is_list, entries = indent .. "  ", value[1] ~= nil, {}
   for i, key in ipairs(util.sorted_keys(value)) do

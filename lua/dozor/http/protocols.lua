@@ -41,6 +41,7 @@ local function choose(protocols, request)
   for _, name in ipairs(protocols) do
     if is_offered[name] then return name end
   end
+
   local message = "the client must offer one of these subprotocols: " .. table.concat(protocols, ", ")
   error(http_errors.invalid_input(message))
 end

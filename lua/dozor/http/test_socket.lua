@@ -61,6 +61,7 @@ end
 local function read_frame(bytes, at)
   local first, length = bytes:byte(at, at + 1)
   if not length then return end
+
   local width = ({ [126] = 2, [127] = 8 })[length] or 0
   local from = at + 2 + width
   if width > 0 then length = number_of(bytes:sub(at + 2, from - 1)) end
@@ -93,9 +94,11 @@ end
 local function read_response(state)
   local _, head_end = state.input:find("\r\n\r\n", 1, true)
   if not head_end then return end
+
   local length = state.input:sub(1, head_end):match "\r\nContent%-Length: (%d+)"
   local last = head_end + (tonumber(length) or 0)
   if last > #state.input then return end
+
   state.response = state.input:sub(1, last)
   state.input = state.input:sub(last + 1)
   state.phase = state.response:find "^HTTP/1%.1 101" and "open" or "ended"
@@ -113,6 +116,7 @@ local function read_frames(state)
       table.insert(state.messages, { data = payload, type = TYPES[opcode] })
     end
   end
+
   state.input = state.input:sub(at)
 end
 
@@ -145,6 +149,7 @@ function client.handle_call(request, state, from)
     process.send(state.connection, request.frame)
     return true
   end
+
   table.insert(state.waiting, { request = request, from = from })
   serve_waiting(state)
   return process.NOREPLY
@@ -157,6 +162,7 @@ function client.handle_info(message, state)
   else
     state.phase = "ended"
   end
+
   if state.phase == "handshake" then read_response(state) end
   if state.phase == "open" then read_frames(state) end
   serve_waiting(state)
@@ -191,6 +197,7 @@ function Socket:send(data)
   if data == nil or kind ~= "text" and kind ~= "binary" then
     check.fail("data", "a string, a value to send as JSON, or the result of dozor.http.binary", data)
   end
+
   if type(data) == "table" and data[true] then data = data.body end
   if type(data) ~= "string" then data = core.json_encode(data) end
   if not write(self, kind, data) then errors.raise("closed", "the WebSocket is closed") end
@@ -199,6 +206,7 @@ end
 function Socket:receive(timeout_ms)
   check_self(self, "receive()")
   if self.closed then return nil, self.closed end
+
   local reply = process.call(self.client, "receive", timeout_ms or self.timeout_ms)
   if reply.data then return reply.data, reply.type end
   finish(self, reply.close)
@@ -226,6 +234,7 @@ function M.open(behavior, args, request, timeout_ms)
   if ok and type(response) == "string" and response:find "^HTTP/1%.1 101" then
     return response, setmetatable({ client = pid, timeout_ms = timeout_ms }, Socket)
   end
+
   process.stop(pid)
   if not ok then error(response, 0) end
   if type(response) ~= "string" then

@@ -37,6 +37,7 @@ local is_starting = false
 local function start_queue()
   if is_starting then return end
   is_starting = true
+
   local options = { name = NAME, rank = "service", own_worker = true, timeout_ms = "infinity" }
   local ok, err = true, nil
   if not core.alive_local(NAME) then
@@ -107,6 +108,7 @@ function M.compute(module, function_name, args, options, extra)
   if type(module) ~= "string" or module == "" then check.fail("module", MODULE, module) end
   check.text("function_name", function_name)
   if args ~= nil then check_args(args) end
+
   local timeout_ms = check.options("options", options, OPTIONS).timeout_ms
   if timeout_ms == nil then timeout_ms = TIMEOUT_MS end
   check.time("options.timeout_ms", timeout_ms)

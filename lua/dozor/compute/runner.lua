@@ -30,6 +30,7 @@ local function find_function(computation)
       if type(name) == "string" and type(value) == "function" then names[#names + 1] = name end
     end
   end
+
   local near = spelling.meant(computation.name, names)
   local expected = ("the name of a function in the module '%s'"):format(computation.module)
   check.fail(
@@ -60,6 +61,7 @@ local function outcome_of(ok, ...)
     local raised = ... -- a string if Lua could not call the handler
     return type(raised) == "table" and failure(raised.value, raised.traceback) or failure(raised, "")
   end
+
   local is_packed, packed = pcall(core.pack, { ... }, "results")
   return is_packed and { results = packed, count = select("#", ...) } or failure(packed, "")
 end

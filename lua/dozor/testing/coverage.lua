@@ -38,6 +38,7 @@ local function add_lines(lines, fn)
   for position = 1, info.bytecodes - 1 do
     lines[jit_util.funcinfo(fn, position).currentline] = true
   end
+
   for index = 1, info.gcconsts do
     local constant = jit_util.funck(fn, -index)
     if type(constant) == "proto" then add_lines(lines, constant) end
@@ -50,6 +51,7 @@ local function executable_lines(path)
   local chunk, has_code, numbers, number = loadfile(path), {}, {}, 0
   if not chunk then return nil end
   add_lines(has_code, chunk)
+
   for line in io.lines(path) do
     number = number + 1
     if number == 1 and line:find "^%-%-%-@meta" then return nil end
@@ -84,6 +86,7 @@ end
 local function write_file(text)
   local file, why = io.open(OUTPUT, "w")
   if not file then return why end
+
   local _, write_error = file:write(text)
   local _, close_error = file:close()
   return write_error or close_error
@@ -103,6 +106,7 @@ function M.write(test_files)
   for _, file in ipairs(test_files) do
     paths[uv.fs_realpath(file)] = nil
   end
+
   local records, found, hit = {}, 0, 0
   for _, path in ipairs(util.sorted_keys(paths)) do
     local lines = not path:find "\n" and executable_lines(path)
@@ -113,11 +117,13 @@ function M.write(test_files)
       hit = hit + its_hit
     end
   end
+
   local why = write_file(table.concat(records))
   if why then
     print(("cannot write %s: %s"):format(OUTPUT, why))
     return false
   end
+
   local percent = math.floor(1000 * hit / math.max(found, 1)) / 10
   print(("coverage: %d of %d lines (%.1f %%), written to %s"):format(hit, found, percent, OUTPUT))
   return true

@@ -39,8 +39,10 @@ local function list_failing()
       end
       after = record.key
     end
+
     local is_full, supervisor = #page == store_operations.PAGE, after:match "^(.*)/"
     if is_full and supervisor and not has_workflow and supervisor == page[1].key:match "^(.*)/" then
+      -- "0" is the byte after "/", so this key follows those of all the supervisor's children.
       after = supervisor .. "0"
     end
   until not is_full and not page.is_truncated
@@ -84,6 +86,7 @@ function M.check_simulation()
     suspects[step_of(entry)] = true
   end
   if not next(suspects) then return end
+
   process.sleep(RECOVERY_MS)
   for _, entry in ipairs(list_failing()) do
     if suspects[step_of(entry)] then count(entry) end

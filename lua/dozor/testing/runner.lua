@@ -75,15 +75,18 @@ local function start_together(entry, nodes)
   for i = 2, #nodes do
     results[i] = start_remotely(nodes[i], entry, nodes)
   end
+
   expected_nodes.set_for_test(nodes)
   local ok, result = pcall(start_shared, entry.spec, entry.args)
   expected_nodes.set_for_test(false)
+
   for i = 2, #nodes do
     local err = results[i]()
     if ok and err then
       ok, result = false, err
     end
   end
+
   if not ok then error(result, 0) end
   return result
 end
@@ -94,8 +97,10 @@ local function start_everywhere(spec, args)
   for _, node in ipairs(cluster.nodes()) do
     if started[node.id] then nodes[#nodes + 1] = node.id end
   end
+
   if nodes[2] and can_be_sent(entry) then entry.name = start_together(entry, nodes) end
   entry.name = entry.name or start_shared(spec, args)
+
   for i = #shared, 1, -1 do
     if shared[i].name == entry.name then table.remove(shared, i) end
   end
@@ -118,6 +123,7 @@ local function source_line(at)
   local path, number = at:match "^(.-):(%d+)"
   local file = path and io.open(path)
   if not file then return nil end
+
   local text
   for _ = 1, tonumber(number) do
     text = file:read "*l"
@@ -181,6 +187,7 @@ local function load_tests(path)
   loading_from = path
   stubs_of[path] = {}
   expected_by[path] = {}
+
   take_crashes() -- discard crashes from the clean-up after the previous file
   local chunk, why = loadfile(path)
   local ok, problem = chunk ~= nil, { text = why } ---@type boolean, table?
@@ -190,6 +197,7 @@ local function load_tests(path)
   local crash = take_crashes()
   if ok then problem = crash end
   if problem then tests[#tests + 1] = { file = path, name = "the file can be loaded", problem = problem } end
+
   loading_from = nil
   shared_by[path] = shared
   stop_shared()
@@ -205,11 +213,13 @@ local function describe(err)
   if type(err) == "table" and err.code == "test_failed" then
     return { at = err.at, text = err.message, is_symptom = true }
   end
+
   local is_error_table = type(err) == "table" and (err.code or err.message)
   local text = is_error_table and errors.text(err) or tostring(err)
   local trace = debug.traceback("", 2):gsub("^%s*stack traceback:\n", "")
   local at = text:match "^(%S-:%d+): " or trace:match "%f[%S](%S-:%d+): "
   if at and text:sub(1, #at + 2) == at .. ": " then text = text:sub(#at + 3) end
+
   local problem = { at = at, text = text, trace = trace, needs_real_time = needs_real_time(err) }
   problem.is_symptom = is_error_table and err.code == "timeout"
   return problem
@@ -226,14 +236,17 @@ local function clean_up(known)
   while core.simulated and #cluster.nodes() > 1 do
     process.sleep(10)
   end
+
   stop_shared()
   local supervisors = supervisor.list()
   for i = #supervisors, 1, -1 do
     if not known[supervisors[i]] then pcall(supervisor.stop, supervisors[i]) end
   end
+
   for _, pid in ipairs(process.processes()) do
     if not known[pid] and pid ~= process.self() then process.kill(pid) end
   end
+
   if store.is_open() or has_other_nodes then store.call "clear" end
   saved.reset()
   while process.receive(0) do
@@ -294,6 +307,7 @@ local function run(test)
     end, describe)
     if not ok then process.send(me, { problem = err }) end
   end, {}, { monitor = true })
+
   local began, cpu = core.now(), cpu_ms()
   while true do
     local had_crashed = core.crash_count() > 0
@@ -306,6 +320,7 @@ local function run(test)
       end
       return elsewhere or problem
     end
+
     if core.now() - began > WEEK_MS then
       problem = { text = "the test was still waiting after a week of simulated time" }
     end
@@ -313,6 +328,7 @@ local function run(test)
     if had_crashed and not (msg or problem) then -- the test has failed, and a crash loop is slow to simulate
       problem = { text = "the test was stopped while it was still waiting", is_symptom = true }
     end
+
     if problem and not msg then
       process.kill(pid)
       return elsewhere or problem
@@ -324,6 +340,7 @@ end
 --- check or a timeout shows only the symptom, so it gets such a cause added.
 local function with_cause(problem)
   if problem and not problem.is_symptom then return problem end
+
   if store.is_open() then failing_steps.check_test() end
   local cause = take_crashes() or find_misdirected_message() or saved.find_failure()
   if not (problem and cause) then return problem or cause end
@@ -344,11 +361,13 @@ local function print_failure(problem, logged)
   print(indented(problem.text))
   if problem.needs_real_time then print(indented "To use the real clock, run: dozor test --real-time") end
   if problem.trace and select(2, problem.trace:gsub("\n", "")) > 1 then print(indented(problem.trace)) end
+
   local lines = {}
   for line in (logged or ""):gmatch "[^\n]+" do
     lines[#lines + 1] = line
   end
   if #lines == 0 then return end
+
   print(indented "logged during the test:")
   for _, line in ipairs(util.last(lines, LOG_LINES)) do
     print(indented("  " .. line))
@@ -363,12 +382,14 @@ function M.run(filter, ...)
   for _, path in ipairs { ... } do
     load_tests(path)
   end
+
   local passed, failed, file = 0, 0, nil
   for _, test in ipairs(tests) do
     if test.problem or test.name:find(filter, 1, true) then
       if file ~= test.file then print(test.file) end
       file = test.file
       running_from = file
+
       core.sim_logged()
       for _, stub in ipairs(stubs_of[file]) do
         stubs.set(stub.name, stub.value)
@@ -377,10 +398,12 @@ function M.run(filter, ...)
       for _, text in ipairs(expected_by[file]) do
         core.expect_crash(text)
       end
+
       local known = list_existing()
       local problem = test.problem or with_cause(run(test))
       print((problem and "  FAIL " or "  ok   ") .. test.name)
       if problem then print_failure(problem, core.sim_logged()) end
+
       clean_up(known)
       stubs.clear()
       if problem then
@@ -390,10 +413,12 @@ function M.run(filter, ...)
       end
     end
   end
+
   if passed + failed == 0 then
     print(filter == "" and "no tests" or ("no test name contains '%s'"):format(filter))
   end
   print(("%d passed, %d failed"):format(passed, failed))
+
   local is_success = failed == 0 and passed > 0
   if core.coverage() and not require("dozor.testing.coverage").write { ... } then is_success = false end
   require "dozor".shutdown(is_success and PASSED or FAILED)

@@ -31,7 +31,9 @@ function M.read_json(path)
   if not file then return errors.raise("bad_argument", "cannot read " .. why, { argument = "name" }) end
   local text = file:read "*a" or ""
   file:close()
+
   local bytes = core.record_from_json(HEADER, text)
+  -- `record_from_json` returns text that it cannot parse unchanged.
   if bytes == text then
     errors.raise("bad_argument", path .. " does not contain valid JSON", { argument = "name" })
   end
@@ -57,6 +59,7 @@ local function value_of(saved, behavior, version)
       known[#known + 1] = field
     end
   end
+
   version = saved.version or version
   return saved_state.encode { behavior = behavior, version = version, known = known, fields = saved.state }
 end
@@ -69,10 +72,12 @@ local function add_alarms(record, given)
     if not util.is_integer(alarm.at, 0, 2 ^ 50) then
       check.fail(argument .. ".at", "milliseconds since 1970", alarm.at)
     end
+
     alarms[name] = util.merge({}, alarm)
     if alarm.message ~= nil then alarms[name].message = core.pack(alarm.message, argument .. ".message") end
     record.alarm_at = math.min(record.alarm_at or alarm.at, alarm.at)
   end
+
   record.alarms = next(alarms) and core.pack(alarms)
 end
 
@@ -90,6 +95,7 @@ end
 function M.restore(address, saved)
   address = paths.to_address(address)
   local behavior, version = behavior_of(address)
+
   if type(saved) ~= "table" then check.fail("saved", "a table, such as { state = { ... } }", saved) end
   check.options("saved", saved, FIELDS)
   for field, kind in pairs(TYPES) do
@@ -100,6 +106,7 @@ function M.restore(address, saved)
   if saved.wall_ms ~= nil and not util.is_integer(saved.wall_ms, 1, 2 ^ 50) then
     check.fail("saved.wall_ms", "milliseconds since 1970", saved.wall_ms)
   end
+
   local args = { key = paths.of_address(address), record = {} }
   if saved.state ~= nil then args.record.value = value_of(saved, behavior, version) end
   add_alarms(args.record, saved.alarms or {})
@@ -107,6 +114,7 @@ function M.restore(address, saved)
     if saved.state == nil then check.fail("saved.state", "given together with saved.history", nil) end
     args.history = history_of(saved.history)
   end
+
   if saved.wall_ms then core.sim_set_wall_ms(saved.wall_ms) end
   coordinator.call("create_record", args)
   table.insert(restored, args.key)
@@ -121,6 +129,7 @@ local function failure_of(key)
       end
     end
   end
+
   for _, message in ipairs(store.call("list_messages", core.wall_ms(), true, key, 0, key .. "\0")) do
     if message.cause then return ("a message for %s is still failing: %s"):format(key, message.cause) end
   end

@@ -44,6 +44,7 @@ local function fields_of(object)
   if type(meta) == "table" and type(meta.__index) == "table" and meta.__index ~= object then
     fields = fields_of(meta.__index)
   end
+
   for key, value in pairs(object) do
     if not tostring(key):find "^__" then fields[key] = value end
   end
@@ -62,8 +63,10 @@ end
 local function export(value, numbers)
   if not has_functions(value, {}) then return { value = value } end
   if numbers[value] then return { object = numbers[value] } end
+
   held[#held + 1] = value
   if type(value) == "function" then return { fn = #held } end
+
   local shape = { object = #held, fields = {} }
   numbers[value] = #held
   for key, field in pairs(fields_of(value)) do
@@ -76,10 +79,12 @@ local function run(msg, from)
   for position, number in pairs(msg.objects) do
     msg.args[position] = held[number]
   end
+
   local results = pack(pcall(held[msg.fn], unpack(msg.args, 1, msg.args.n)))
   for i = 1, results.n do
     results[i] = export(results[i], {})
   end
+
   local ok, err = pcall(process.reply, from, results)
   if not ok then process.reply(from, { n = 2, { value = false }, { value = err } }) end
 end
@@ -109,6 +114,7 @@ local function call(node, fn, timeout_ms, ...)
       args[i] = nil
     end
   end
+
   local dest = node and { name = SERVER, node = node } or SERVER
   local ok, results = pcall(process.call, dest, { fn = fn, args = args, objects = objects }, timeout_ms)
   if not ok and results.code == "cannot_wait" then errors.raise("cannot_wait", CANNOT_WAIT) end
@@ -130,6 +136,7 @@ function import(shape, node, objects)
     return function(...) return unwrap(call(node, shape.fn, "infinity", ...)) end
   end
   if not shape.object then return shape.value end
+
   local object = objects[shape.object] or {}
   objects[shape.object] = object
   numbers[object] = shape.object
@@ -170,6 +177,7 @@ local function patch(target, name, base)
     set_fields(target, fields, meta)
     numbers[target] = nil
   end
+
   for key, value in pairs(proxy) do
     base[key] = value
     if type(value) == "function" then base[key] = function(...) return current(name)[key](...) end end
@@ -181,10 +189,12 @@ end
 local function replace_module(name)
   local real, proxy = package.loaded[name], active[name].value
   undo[#undo + 1] = function() package.loaded[name] = real end
+
   if type(proxy) == "function" then
     package.loaded[name] = function(...) return current(name)(...) end
     return
   end
+
   stand_ins[name] = stand_ins[name]
     or setmetatable({}, { __index = function(_, k) return require(name)[k] end })
   patch(stand_ins[name], name, {})
@@ -217,6 +227,7 @@ function M.apply(entry)
     local node = not is_local and entry.node or nil
     local function call_field(key, ...) return call(node, entry.shape.fields[key].fn, ...) end
     active[name] = { value = import(entry.shape, node, {}), is_local = is_local, pcall = call_field }
+
     if name == HTTP then
       http_client.handler = function(timeout_ms, sent) return call(node, entry.shape.fn, timeout_ms, sent) end
     else
@@ -224,6 +235,7 @@ function M.apply(entry)
       replace_behavior(name)
     end
   end
+
   compute_client.stubs = active
 end
 
@@ -265,6 +277,7 @@ local function publish(entry)
   else
     core.set_everywhere(("stub:%s %d"):format(core.self(), published), entry)
   end
+
   M.refresh(true)
   if not package.loaded["dozor.testing.runner"] then return end
   for _, node in ipairs(cluster.nodes()) do
@@ -280,6 +293,7 @@ function M.set(name, value)
     server = spawn.hidden(serving)
     process.register(SERVER, server)
   end
+
   name = name or HTTP
   stubs[name] = export(value, {})
   publish { name = name, node = core.node(), shape = stubs[name] }

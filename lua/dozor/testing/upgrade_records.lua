@@ -25,8 +25,10 @@ end
 local function start(key)
   local ids = paths.split(key)
   if #ids ~= 2 then return nil end
+
   local pid = process.whereis(paths.address(ids[1], ids[2]))
   if pid then return pid end
+
   local supervisor = shared_supervisor.find(ids[1])
   if supervisor then return (shared_supervisor.ensure_child(supervisor, ids[2])) end
   error(core.make_error("supervisor_not_found", "no node has started " .. ids[1]), 0)
@@ -65,6 +67,7 @@ local function check_records()
       end
       after = row.key
     end
+
     for _ = 1, monitors do
       process.receive()
     end

@@ -136,7 +136,7 @@ end
 --- Makes the activation's next save retire its history, and drops the rows that are not saved yet.
 ---@param activation dozor.durable.Activation that has a history
 function M.forget(activation)
-  local history = activation.history
+  local history = assert(activation.history)
   history.unsaved = store_operations.retirement(history.id)
 end
 

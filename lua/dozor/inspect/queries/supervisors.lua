@@ -74,7 +74,7 @@ end
 ---@param args { word: string, id: string?, only_running: boolean?, limit_ms: number? }
 function M.find(args)
   local word, known, pid = args.word, {}, nil
-  local found = args.only_running and {} or shared_view.find(word, args.id)
+  local found = args.only_running and {} or shared_view.find(word, args.id) --[[@as table]]
   for _, entry in ipairs(found) do
     entry.child = find.plain(entry.child)
   end

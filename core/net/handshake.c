@@ -66,9 +66,9 @@ void dial_plan(struct hub *hub, struct link *l)
     if (hub->stopping || hub->closed || !link_should_dial(l) || heap_holds(&l->redial.node))
         return;
 
-    uint64_t in =
+    uint64_t delay_ms =
         link_next_delay_ms(l, hub->config.redial_base_ms, hub->config.redial_max_ms, hub->config.env);
-    hub_set_deadline(hub, &l->redial, in, redial);
+    hub_set_deadline(hub, &l->redial, delay_ms, redial);
 }
 
 void dial_stop(struct hub *hub, struct link *l)
@@ -162,7 +162,7 @@ void handshake_fail(struct conn *conn, enum refusal why, bool must_notify, uint6
     struct hub *hub = conn->hub;
     struct link *link = conn->link;
     bool report = worth_reporting(conn, why);
-    uint64_t refused = 0;
+    uint64_t refused_peer_no = 0;
 
     char address[sizeof(conn->address)], id[NET_MAX_NODE_ID + 1] = "", detail[sizeof(conn->detail)];
     memcpy(address, conn->address, sizeof(address));
@@ -173,7 +173,7 @@ void handshake_fail(struct conn *conn, enum refusal why, bool must_notify, uint6
     hub->base.turned_away += is_offence(conn, why);
     if (conn->ours && (why == REFUSAL_CONNECT || why == REFUSAL_SELF)) {
         if (link->lost)
-            refused = link_peer_no(link);
+            refused_peer_no = link_peer_no(link);
         if (why == REFUSAL_SELF)
             link->wanted = false;
     }
@@ -192,8 +192,8 @@ void handshake_fail(struct conn *conn, enum refusal why, bool must_notify, uint6
         dial_plan(hub, link);
 
     /* A refused redial is evidence that the node is gone, and not just its connection. */
-    if (refused)
-        hub->config.events->peer_closed(hub->config.ctx, refused, PEER_REFUSED);
+    if (refused_peer_no)
+        hub->config.events->peer_closed(hub->config.ctx, refused_peer_no, PEER_REFUSED);
     if (report && !hub->closed)
         hub->config.events->handshake_failed(hub->config.ctx, id[0] ? id : NULL, address, why,
                                              must_notify ? 0 : known_incarnation, detail);
@@ -277,7 +277,7 @@ static struct peer_info info_of(const struct conn *conn, const struct hello *hel
 }
 
 /* Checks whether the sender of the hello may connect. */
-static enum refusal check_sender(struct conn *conn, const struct hello *hello, uint64_t *known)
+static enum refusal check_sender(struct conn *conn, const struct hello *hello, uint64_t *known_incarnation)
 {
     struct hub *hub = conn->hub;
     struct link *link = conn->link;
@@ -287,14 +287,15 @@ static enum refusal check_sender(struct conn *conn, const struct hello *hello, u
     }
 
     struct peer_info info = info_of(conn, hello);
-    enum refusal why =
-        hub->config.events->admit ? hub->config.events->admit(hub->config.ctx, &info, known) : REFUSAL_NONE;
+    enum refusal why = hub->config.events->admit
+                           ? hub->config.events->admit(hub->config.ctx, &info, known_incarnation)
+                           : REFUSAL_NONE;
     if (why)
         return why;
 
     why = hello_check_incarnation(hello, link->peer.incarnation, link->peer.host_id);
     if (why)
-        *known = link->peer.incarnation;
+        *known_incarnation = link->peer.incarnation;
     return why;
 }
 
@@ -308,7 +309,7 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
 {
     struct hub *hub = conn->hub;
     struct link *link = conn->link;
-    uint64_t over = 0;
+    uint64_t ended_peer_no = 0;
     enum peer_closed why = same_incarnation(link, hello) ? PEER_RESET : PEER_REPLACED;
 
     if (link->conn)
@@ -316,7 +317,7 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
     if (resumed) {
         link_resume(link, hello->received);
     } else {
-        over = link_peer_no(link);
+        ended_peer_no = link_peer_no(link);
         link_over(link);
         link_open(link, hub_number(hub, link), conn->session, hub->config.session_limit,
                   hub->config.env->simulated);
@@ -349,8 +350,8 @@ static void commit(struct conn *conn, const struct hello *hello, bool resumed)
     conn->number = number;
     link_attach(link, conn, &hub->port->link, &conn->channel, conn->writing);
 
-    if (over)
-        hub->config.events->peer_closed(hub->config.ctx, over, why);
+    if (ended_peer_no)
+        hub->config.events->peer_closed(hub->config.ctx, ended_peer_no, why);
     if (conn->phase != CONN_UP)
         return;
 
@@ -447,7 +448,7 @@ static void receive_hello(struct conn *conn, const struct frame *frame)
 {
     struct hub *hub = conn->hub;
     struct hello hello;
-    uint64_t known = 0;
+    uint64_t known_incarnation = 0;
 
     int err = read_hello(conn, frame, &hello);
     if (err) {
@@ -462,7 +463,7 @@ static void receive_hello(struct conn *conn, const struct frame *frame)
         char id[NET_MAX_NODE_ID + 1];
         memcpy(id, hello.id, hello.id_len);
         id[hello.id_len] = '\0';
-        why = hub_link(hub, id, &conn->link) ? REFUSAL_LIMIT : check_sender(conn, &hello, &known);
+        why = hub_link(hub, id, &conn->link) ? REFUSAL_LIMIT : check_sender(conn, &hello, &known_incarnation);
     }
     if (conn->phase != CONN_HANDSHAKE)
         return; /* the `admit` handler has stopped the transport */
@@ -470,7 +471,7 @@ static void receive_hello(struct conn *conn, const struct frame *frame)
     if (!why && !resolve_crossing(conn, &hello))
         why = REFUSAL_BUSY;
     if (why) {
-        handshake_fail(conn, why, true, known);
+        handshake_fail(conn, why, true, known_incarnation);
         return;
     }
 
@@ -516,7 +517,7 @@ static void receive_hello_ack(struct conn *conn, const struct frame *frame)
 {
     struct link *link = conn->link;
     struct hello hello;
-    uint64_t known = 0;
+    uint64_t known_incarnation = 0;
 
     int err = read_hello(conn, frame, &hello);
     if (err || hello.session == 0 || hello.dial != conn->dial) {
@@ -528,11 +529,11 @@ static void receive_hello_ack(struct conn *conn, const struct frame *frame)
     if (!why && !ascii_equals(hello.id, hello.id_len, link->peer.id))
         why = REFUSAL_WRONG_RECEIVER;
     if (!why)
-        why = check_sender(conn, &hello, &known);
+        why = check_sender(conn, &hello, &known_incarnation);
     if (conn->phase != CONN_HANDSHAKE)
         return;
     if (why) {
-        handshake_fail(conn, why, true, known);
+        handshake_fail(conn, why, true, known_incarnation);
         return;
     }
 
@@ -593,7 +594,7 @@ static void receive_refusal(struct conn *conn, const struct frame *frame)
     handshake_fail(conn, why, false, frame->known_incarnation);
 }
 
-static unsigned allowed(const struct conn *conn)
+static unsigned allowed_frames(const struct conn *conn)
 {
     if (conn->phase == CONN_OFFERED)
         return CHANNEL_ALLOW(FRAME_READY) | CHANNEL_ALLOW(FRAME_REFUSE);
@@ -625,7 +626,7 @@ static void receive_frame(struct conn *conn, const struct frame *frame)
     }
 }
 
-static bool handshake(const struct conn *conn)
+static bool is_handshaking(const struct conn *conn)
 {
     return conn->phase == CONN_HANDSHAKE || conn->phase == CONN_OFFERED;
 }
@@ -673,8 +674,8 @@ void handshake_bytes(struct conn *conn, const uint8_t *data, size_t len)
     if (conn->ours && conn->channel.open && !conn->hello_sent)
         send_hello(conn);
 
-    while (handshake(conn) && conn->channel.open) {
-        got = channel_next(&conn->channel, allowed(conn), &frame);
+    while (is_handshaking(conn) && conn->channel.open) {
+        got = channel_next(&conn->channel, allowed_frames(conn), &frame);
         if (got < 0)
             handshake_fail(conn, REFUSAL_GARBAGE, false, 0);
         if (got <= 0)

@@ -31,8 +31,8 @@ static bool add_reference(lua_State *L, struct pages *p, uint32_t at)
 /* Adds a page. A failure may leave an empty table of pages behind, which the next attempt replaces. */
 static bool add_page(lua_State *L, struct pages *p, uint32_t page)
 {
-    bool direct = page < PAGES_DIRECT, first = (page - PAGES_DIRECT) % REFERENCE_PAGE == 0;
-    if ((direct || first) && !add_reference(L, p, reference_of(page)))
+    bool direct = page < PAGES_DIRECT, starts_table = (page - PAGES_DIRECT) % REFERENCE_PAGE == 0;
+    if ((direct || starts_table) && !add_reference(L, p, reference_of(page)))
         return false;
     if (direct)
         return true;

@@ -107,7 +107,7 @@ local has_warned = {} -- by hint, because there are only as many hints as superv
 --- Returns the edit for a receiver whose supervisor no node runs. A supervisor may be started later, so only
 --- a name that is close to a known one deserves a warning. A node that is starting may be about to run it,
 --- and postpones nothing.
-local function without_supervisor(key)
+local function edit_for_missing_supervisor(key)
   if coordinator.call "is_starting_shared" then return nil end
 
   local name = paths.split(key)[1]
@@ -124,14 +124,14 @@ local function without_supervisor(key)
 end
 
 --- The errors of a start that say nothing about the child.
-local PASSING = { overloaded = true, fenced = true, no_available_node = true }
+local NODE_ERRORS = { overloaded = true, fenced = true, no_available_node = true }
 
 --- False if a start has failed only because no node could take the child.
 ---@param cause any
 ---@return boolean
-function M.is_own_failure(cause) return not (type(cause) == "table" and PASSING[cause.code]) end
+function M.is_own_failure(cause) return not (type(cause) == "table" and NODE_ERRORS[cause.code]) end
 
-local function not_started(cause)
+local function edit_for_failed_start(cause)
   local code = type(cause) == "table" and cause.code
   if code == "child_not_found" then return misdirected("unknown receiver: " .. cause.message) end
   if not M.is_own_failure(cause) then return nil end
@@ -141,11 +141,11 @@ end
 --- Starts the receiver, and gives it a wakeup. Returns an edit if its messages must be postponed instead.
 ---@return dozor.durable.Edit?
 local function start(key, request)
-  if not request then return without_supervisor(key) end
+  if not request then return edit_for_missing_supervisor(key) end
 
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
-  if not ok then return not_started(outcome) end
-  if outcome.retry_in_ms then return not_started(outcome.cause) end
+  if not ok then return edit_for_failed_start(outcome) end
+  if outcome.retry_in_ms then return edit_for_failed_start(outcome.cause) end
   if outcome.kind ~= "running" then return nil end
   if not outcome.is_durable then return misdirected(outbox.UNFIT) end
 

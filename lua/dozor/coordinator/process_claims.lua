@@ -91,14 +91,14 @@ local function acquire(claim)
   if not seen then return fail_unavailable(assert(err).message) end
 
   local is_free = not seen.lease or seen.lease == claim.lease
-  local record, owned = claims.acquire(claim, is_free and seen.token or nil, not seen.last_lease)
+  local record, conflict = claims.acquire(claim, is_free and seen.token or nil, not seen.last_lease)
 
-  local holder = owned and peers.holder_of(owned.lease)
+  local holder = conflict and peers.holder_of(conflict.lease)
   if holder and peers.call(holder, "await_release", claim.key) then
-    record, owned = claims.acquire(claim)
+    record, conflict = claims.acquire(claim)
   end
 
-  if owned then fail_owned(claim.key, holder and holder.node or "a node that is not connected") end
+  if conflict then fail_owned(claim.key, holder and holder.node or "a node that is not connected") end
   if not record then fail("fenced", "this node has lost its lease") end
   return record
 end

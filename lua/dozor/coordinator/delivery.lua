@@ -50,7 +50,8 @@ local function edit_record(key, record, edit)
   return true
 end
 
---- Returns nil if the child is between two processes, so that nothing may use its claim right now.
+--- Applies an edit to a record that this node has claimed. Returns whether it has changed anything, or nil if
+--- the child is between two processes, in which case the caller must try again.
 local function edit_claimed(claim, edit)
   if claim.pid and claim.has_activation then
     local ok, result = pcall(peers.call_activation, claim.pid, { edit = edit }, ACTIVATION_MS)

@@ -14,7 +14,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local MAX_ENTRIES = 1000
-local START_KEPT_MS = 300000 -- indirect evidence of a recovery counts only this long after the last attempt
+local START_KEPT_MS = 300000 -- only this long after a failure can a change of the record end its entry
 local REFUSAL_KEPT_MS = 10000 -- an overload is over when nothing has been refused for this long
 local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 
@@ -25,7 +25,7 @@ local MAX_LOG_LINES, LOG_WINDOW_MS = 20, 5000
 ---@field since number when this node saw the first failure, in milliseconds since 1970
 ---@field last_at number when this node saw the last failure, on the clock of `core.now`
 ---@field nodes string[] see `nodes_of`
----@field token? integer of the record, at the first report after that
+---@field token? integer the record's fencing token, as `report` first saw it after the last failure
 
 local entries = {} ---@type table<string, dozor.coordinator.Failure>
 local entry_count = 0

@@ -22,7 +22,7 @@ local IDS_PER_WORD = 2 -- with three bits for each id, a full filter has about 1
 ---@field [integer] integer the words of the filter
 ---@field capacity integer
 ---@field count integer
----@field after string|false the last id that has been read, or false if the filter is complete
+---@field after string|false the last id read; "" before the first page, and false after the last
 ---@field began number on the clock of `core.now`
 
 ---@return dozor.durable.KnownIds
@@ -42,6 +42,8 @@ end
 --- Returns the index of an id's word, and its bits in that word.
 local function bits_of(filter, id)
   local hash = core.digest(id)
+
+  -- The low 15 bits are three positions of 5 bits. lshift ignores the higher bits of its count.
   local low = hash % 32768
   return floor(hash / 32768) % #filter + 1,
     bor(lshift(1, low), lshift(1, rshift(low, 5)), lshift(1, rshift(low, 10)))
@@ -85,7 +87,7 @@ end
 
 --- Call before each save that has request ids.
 ---@param filter dozor.durable.KnownIds
----@param requests any[] see dozor.store.Save
+---@param requests any[] three values for each request, of which the id is first; see dozor.store.Save
 function M.note_save(filter, requests)
   for i = 1, #requests, 3 do
     add(filter, requests[i])
@@ -115,6 +117,8 @@ function M.note_page(filter, read, ids)
   for _, id in ipairs(ids) do
     add(filter, id)
   end
+
+  -- read[4] is the size of a page. A shorter page is the last one, and completes the filter.
   filter.after = #ids == read[4] and ids[#ids]
 end
 

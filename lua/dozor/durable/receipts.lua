@@ -1,11 +1,11 @@
 --- receipts.lua - keeps the receipts of automatic request ids (request_ids.lua) in the record, where they
---- need no row of their own.
+--- need no row of their own. A *receipt* is the saved outcome of a call, with which a retry is answered.
 ---
---- An automatic id is a *slot* and a number. A caller uses a slot again, with a greater number, only after a
---- call that has ended without a repeat. A call with that number, to any child, therefore proves that nobody
---- will ask for the slot's earlier receipts. A receipt is dropped only with that proof. Otherwise it stays in
---- the record, or becomes a row in the same save: after KEPT_SAVES saves, when the record has too many, or
---- when the record loses its value.
+--- An automatic id is a *slot* and a number. A caller reuses a slot, with a greater number, only after a call
+--- that has ended without a retry. A call with the greater number, to any child, therefore proves that the
+--- slot's earlier receipts are no longer needed. A receipt is dropped only with that proof. Otherwise it
+--- stays in the record, or becomes a row in the same save: after KEPT_SAVES saves, when the record has too
+--- many, or when the record loses its value.
 
 local core = require "dozor.core"
 local automatic_id = require("dozor.runtime.request").automatic_id
@@ -24,6 +24,7 @@ local NOTHING = {}
 
 --- A list has five values for each entry: the slot, the number, the receipt, its lifetime as a row, and the
 --- record's version before the save that has added it. The newest entry is last.
+--- These are the values' offsets from the slot, and the length of an entry.
 local NUMBER, RECEIPT, KEEP_MS, VERSION, WIDTH = 1, 2, 3, 4, 5
 
 --- The last number that this worker has seen in each slot. Forgetting one only costs a row.
@@ -73,6 +74,7 @@ function M.find(activation, id)
   end
 end
 
+--- False once this worker has seen a later call in the entry's slot.
 local function is_needed(list, i) return (latest[list[i]] or 0) <= list[i + NUMBER] end
 
 local function add_row(rows, list, i)
@@ -117,7 +119,7 @@ function M.prepare_save(activation)
   return activation.receipts
 end
 
---- Makes a save that has no process, and that removes a record's value, turn all receipts into rows.
+--- Turns all receipts into rows of `save`. Used when a record that has no process loses its value.
 ---@param save dozor.store.Save
 ---@param packed string
 function M.move_to_rows(save, packed)

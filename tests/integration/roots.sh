@@ -110,6 +110,37 @@ start_retries_at_once() {
   is_healthy || fail "the problem has remained"
 }
 
+simultaneous_retries_share_one_thread() {
+  write behaviors/fuse.lua <<'LUA'
+local dozor = require "dozor"
+return {
+  init = function()
+    if io.open "blown" then
+      dozor.log.info "is retrying"
+      dozor.sleep "infinity"
+    end
+    dozor.groups.join "fuses"
+    return {}
+  end,
+  handle_info = function() dozor.exit "blown" end,
+}
+LUA
+  write fuses.lua <<LUA
+local roots, fuse = {}, { id = "fuse", behavior = "fuse", start_timeout_ms = 3600000 }
+for i = 1, 60 do roots[i] = { restart_intensity = { max_restarts = 0 }, children = { fuse } } end
+return { nodes = { { id = "a@127.0.0.1:$port" } }, supervisors = roots }
+LUA
+  start a "$dozor" up --node a --workers 1 fuses.lua
+  wait_until "$dozor" status --expect-nodes 1 >"$work/status.log" 2>&1 || fail "the node did not start"
+  touch blown
+  run 0 "$dozor" shell <<<'dozor.groups.send("fuses", true)'
+
+  all_retry() { [ "$(grep -c "is retrying" "$work/a.log")" -eq 60 ]; }
+  wait_until all_retry || fail "a retry has waited for the others"
+  local threads=("/proc/$started"/task/*)
+  [ "${#threads[@]}" -lt 30 ] || fail "the node has ${#threads[@]} threads"
+}
+
 sigterm_stops_the_node_gracefully() {
   start_waiting_root
   kill -TERM "$started"
@@ -123,4 +154,5 @@ run_tests \
   stop_cancels_the_retries_even_across_a_reload \
   reload_removes_a_root_whose_retries_were_cancelled \
   start_retries_at_once \
+  simultaneous_retries_share_one_thread \
   sigterm_stops_the_node_gracefully

@@ -17,10 +17,12 @@ local log = require "dozor.log"
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
 local start_order = require "dozor.routing.start_order"
+local tasks = require "dozor.runtime.tasks"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
+local STARTER = "$root_start"
 local FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1000, 60000
 local STABLE_MS = 60000 -- a run of this length resets the pause
 
@@ -91,18 +93,44 @@ local function reply_with(from, ok, result)
   process.reply_error(from, util.merge({ code = "error" }, errors.as_table(result)))
 end
 
---- Starts the entry's root from another worker, because a spec is user code. Raises the start's error.
-local function start_elsewhere(key, is_retry)
-  local options = { own_worker = not core.simulated, timeout_ms = "infinity" }
-  local starter = assert(spawn.hidden("@root_start", {}, options))
-  return process.call(starter, { key = key, is_retry = is_retry }, "infinity")
+local starter_spawned -- the condition for which keepers wait while one of them spawns "@root_start"
+
+--- Returns the process "@root_start", and spawns it if necessary. Only one keeper at a time tries that,
+--- because each attempt takes a thread.
+local function starter()
+  while starter_spawned do
+    tasks.wait(starter_spawned)
+  end
+  local pid = core.whereis_dest(STARTER)
+  if pid then return pid end
+
+  starter_spawned = {}
+  local options = { name = STARTER, own_worker = not core.simulated, timeout_ms = "infinity" }
+  local ok, result = pcall(spawn.hidden, "@root_start", nil, options)
+  tasks.wake(starter_spawned)
+  starter_spawned = nil
+
+  if not ok then error(result, 0) end
+  return assert(result)
 end
 
---- The body of the process "@root_start".
+--- Starts the entry's root from another worker, because a spec is user code. Raises the start's error.
+local function start_elsewhere(key, is_retry)
+  return process.call(starter(), { key = key, is_retry = is_retry }, "infinity")
+end
+
+--- The body of the process "@root_start". The starts run concurrently on its worker, because hundreds of
+--- roots may retry at once. They are linked to it, so that no keeper waits for a start that was killed.
 ---@param supervisor table the module `dozor.supervisor`, which is in a higher layer
 function M.run_start(supervisor)
-  local call = process.receive "infinity"
-  reply_with(call.from, pcall(start_order.start_again, supervisor, call.message.key, call.message.is_retry))
+  while true do
+    local call = process.receive "infinity"
+    local function start()
+      local key, is_retry = call.message.key, call.message.is_retry
+      reply_with(call.from, pcall(start_order.start_again, supervisor, key, is_retry))
+    end
+    spawn.hidden(start, nil, { link = true, timeout_ms = "infinity" })
+  end
 end
 
 --- Tries to start the root, and returns the results of `pcall`. A root that was waiting waits again if that

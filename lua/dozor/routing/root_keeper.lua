@@ -6,7 +6,8 @@
 --- whatever has made a root give up. They receive these messages:
 ---   { type = "started", root = pid }   the entry has its first root
 ---   { type = "reloaded", root = pid? } a reload has been committed
----   a call { "pause", pid }            start nothing until that process has exited
+---   { type = "pause", reload = pid }   start nothing until that process has exited
+---   a call { "await" }                 reply when the earlier messages have been handled
 ---   a call { "start" }                 start the root now, unless it is running
 ---   a call { "stop" }                  cancel the retries
 
@@ -171,14 +172,10 @@ local function refuse_starts(message)
   end
 end
 
----@type table<string, fun(keeper: dozor.routing.Keeper, from: dozor.From, argument: any)>
+---@type table<string, fun(keeper: dozor.routing.Keeper, from: dozor.From)>
 local calls = {}
 
-function calls.pause(keeper, from, reload)
-  keeper.paused_by = reload
-  process.monitor(reload)
-  process.reply(from, true)
-end
+function calls.await(_, from) process.reply(from, true) end
 
 function calls.start(keeper, from)
   if keeper.state == "running" and core.alive_local(keeper.root) then
@@ -200,9 +197,12 @@ end
 
 local function handle(keeper, msg)
   if msg.type == "call" then
-    calls[msg.message[1]](keeper, msg.from, msg.message[2])
+    calls[msg.message[1]](keeper, msg.from)
   elseif msg.type == "started" then
     watch(keeper, msg.root)
+  elseif msg.type == "pause" then
+    keeper.paused_by = msg.reload
+    process.monitor(msg.reload)
   elseif msg.type == "reloaded" then
     keeper.retry_at = core.now()
     if msg.root then watch(keeper, msg.root) end

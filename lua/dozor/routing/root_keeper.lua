@@ -73,6 +73,9 @@ local function on_root_exit(keeper)
   -- A node with a script does not retry, because the script may have to run again to add its children.
   local ended = ended_roots.find(keeper.root)
   local may_retry = not (start_order.has_script() or core.is_stopping())
+  if may_retry and not ended then
+    log.warn("supervisor is not retried, because the record of its exit is gone", { process = keeper.root })
+  end
   if not (ended and ended.gave_up and may_retry) then return enter(keeper, "ended") end
 
   if ended.forgotten > 0 then
@@ -149,9 +152,15 @@ local function attempt(keeper)
   return ok, result
 end
 
+--- True if other code has started a supervisor with the root's name, which removes the record of its exit.
+--- A missing record alone proves nothing, because the node keeps only a limited number.
+local function is_replaced(keeper)
+  local name = start_order.started(keeper).name
+  return name and core.global_whereis(name) and not ended_roots.find(keeper.root)
+end
+
 local function on_retry_due(keeper)
-  -- The record is gone if other code has started a supervisor with the root's name meanwhile.
-  if core.is_stopping() or not ended_roots.find(keeper.root) then return enter(keeper, "ended") end
+  if core.is_stopping() or is_replaced(keeper) then return enter(keeper, "ended") end
 
   if attempt(keeper) then
     log.info("supervisor has started again", { supervisor = start_order.started(keeper).path })

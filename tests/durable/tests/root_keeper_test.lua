@@ -223,6 +223,13 @@ test("`dozor tree` lists a waiting root", function()
   seconds_until_start()
 end)
 
+test("a root is retried even if the record of its exit has been evicted", function()
+  boot(plant(nil))
+  give_up()
+  require("dozor.routing.ended_roots").note_restarted(problem().subject)
+  test.equal(seconds_until_start(), 1)
+end)
+
 test("a committed reload ends the pause", function()
   boot(plant "plant")
   give_up()

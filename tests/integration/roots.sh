@@ -35,8 +35,8 @@ on_b() { run "$1" "$dozor" "${@:2}" --node b; }
 is_healthy() { "$dozor" status --expect-nodes 2 >"$work/status.log" 2>&1; }
 reports() { ! is_healthy && says status "$1"; }
 
-start_waiting_root() {
-  config 'plant "well"'
+start_waiting_root() { # start_waiting_root [SUPERVISORS]
+  config "${1:-plant 'well'}"
   touch well river
   start b "$dozor" up --node b cluster.lua
   start a "$dozor" up --node a cluster.lua
@@ -64,6 +64,19 @@ reload_repairs_the_root() {
   wait_until is_healthy || fail "it did not start again"
   on_b 0 call plant/pump true
   expect out river
+}
+
+reload_repairs_a_module_of_the_roots_spec() {
+  write source.lua <<<'return "well"'
+  write behaviors/plant.lua <<'LUA'
+return function()
+  return { name = "plant", node_selector = "local", children = { { id = "pump", behavior = "pump", args = { require "source" } } } }
+end
+LUA
+  start_waiting_root '"plant"'
+  write source.lua <<<'return "river"'
+  on_b 0 reload
+  wait_until is_healthy || fail "it did not start again"
 }
 
 reload_removes_the_root_and_its_retries() {
@@ -150,6 +163,7 @@ sigterm_stops_the_node_gracefully() {
 run_tests \
   root_starts_by_itself_when_the_cause_has_gone \
   reload_repairs_the_root \
+  reload_repairs_a_module_of_the_roots_spec \
   reload_removes_the_root_and_its_retries \
   stop_cancels_the_retries_even_across_a_reload \
   reload_removes_a_root_whose_retries_were_cancelled \

@@ -53,6 +53,8 @@ struct slot {
     /* A busy thread takes no message, so the senders note these two in the slot. */
     _Atomic uint8_t stopped; /* it has been sent a STOP, other than `superseded`, before it was ending */
     _Atomic uint8_t asked;   /* it has not yet taken a REQ_HAND_OVER, or the last one was "final" */
+    /* A call by name has arrived during `init` or `terminate`. Only the process's own thread uses this. */
+    bool was_called_by_name;
     /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
     _Atomic uint64_t parent;
     /* See work.h. Both are zero in a free slot. */

@@ -1,10 +1,9 @@
 --- queries_test.lua - the commands' queries do no harm to a node that replies late, and omit nothing silently.
 
+local command = require "support.command"
 local dozor = require "dozor"
 local nodes = require "dozor.control.nodes"
-local serve = require "dozor.control.serve"
 local test = require "dozor.test"
-local text = require "dozor.control.text"
 
 local function check_late_queries(node)
   dozor.stop(dozor.spawn("extra_query", {}, { node = node }))
@@ -51,10 +50,8 @@ local function start_slow_node(count, child_node)
 end
 
 local function expect_command(name, word, exit_code, pattern)
-  local client, output = { command = name, words = { word }, options = {}, audit = function() end }, ""
-  function client.out(...) output = output .. text.format(...) end
-  client.err = client.out
-  assert(serve.run(client) == exit_code and output:find(pattern), output)
+  local code, output = command(name, word)
+  assert(code == exit_code and output:find(pattern), output)
 end
 
 test("a drain moves the children of all supervisors of a node that lists them slowly", function()

@@ -1,13 +1,12 @@
 --- root_keeper_test.lua - a config's root supervisor starts again after it has given up, in simulated time.
 --- tests/integration/roots.sh has real nodes and reloads.
 
+local command = require "support.command"
 local dozor = require "dozor"
 local monitor = require "dozor.health.monitor"
 local queries = require "dozor.inspect.queries"
-local serve = require "dozor.control.serve"
 local start_order = require "dozor.routing.start_order"
 local test = require "dozor.test"
-local text = require "dozor.control.text"
 
 local S = dozor.supervisor
 local HOUR_MS = 3600000
@@ -51,14 +50,6 @@ end
 local function give_up()
   dozor.kill(pump.pid)
   dozor.sleep(10)
-end
-
---- Runs the node's side of a command. Returns its exit code and its output.
-local function command(name, path)
-  local client, output = { command = name, words = { path }, options = {}, audit = function() end }, {}
-  function client.out(...) table.insert(output, text.format(...)) end
-  client.err = client.out
-  return serve.run(client), table.concat(output)
 end
 
 local function problem()

@@ -3,6 +3,7 @@
 local command = require "support.command"
 local dozor = require "dozor"
 local nodes = require "dozor.control.nodes"
+local outage = require "dozor.commands.outage"
 local test = require "dozor.test"
 
 local function check_late_queries(node)
@@ -80,4 +81,18 @@ end)
 test("a tree says that it is incomplete", function()
   start_slow_node(8)
   expect_command("tree", nil, 0, "the results are incomplete")
+end)
+
+test("during an outage, a drain changes nothing unless every node has listed its supervisors", function()
+  local node = test.start_node()
+  start_slow_node(100, node)
+
+  local by_node = outage.by_node
+  function outage.by_node() return { [node] = "the store is unavailable" } end
+  local ok, err = pcall(command, "drain", node)
+  outage.by_node = by_node
+
+  assert(not ok, "the drain has begun")
+  assert(err.message:find "^nothing was changed.*may have durable children, is not responding", err.message)
+  test.equal(dozor.cluster.node(node).status, "up")
 end)

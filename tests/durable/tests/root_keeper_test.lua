@@ -2,8 +2,10 @@
 --- tests/integration/roots.sh has real nodes and reloads.
 
 local command = require "support.command"
+local core = require "dozor.core"
 local dozor = require "dozor"
 local monitor = require "dozor.health.monitor"
+local project = require "dozor.reload.project"
 local queries = require "dozor.inspect.queries"
 local start_order = require "dozor.routing.start_order"
 local test = require "dozor.test"
@@ -239,4 +241,85 @@ test("a root counts the children that were added at run time, also in its subtre
   test.equal(queries.ended("plant").forgotten, 4)
   seconds_until_start()
   test.equal(#S.children "plant", 2)
+end)
+
+test("a retry starts a spec that contains functions", function()
+  boot "plant_with_function"
+  give_up()
+  test.equal(seconds_until_start(), 1)
+  test.eventually(function() return not problem() end)
+  test.equal(S.child("plant", "gauge").status, "running")
+end)
+
+test("a retry starts a child elsewhere if its node was lost during the pause", function()
+  local node = test.start_node()
+  local spec = plant("plant", { id = "spare", behavior = "extra_query" })
+  spec.children[1].node_selector = "local"
+  boot(spec)
+  S.restart_child("plant", "spare", node)
+
+  give_up()
+  test.crash_node(node)
+  test.eventually(function() return not problem() end, 60000)
+  test.equal(S.child("plant", "spare").node_id, dozor.node())
+end)
+
+test("a root on a drained node waits until the node accepts children again", function()
+  boot(plant "plant")
+  give_up()
+  test.start_node()
+  command("drain", dozor.node())
+  expect_no_start()
+  expect_problem "the last one failed: .*draining"
+
+  test.equal((command("undrain", dozor.node())), 0)
+  assert(seconds_until_start() <= 60)
+end)
+
+test("no root begins a retry while a reload waits for that of another", function()
+  boot(plant "plant")
+  local entries = { start_order.entries()[1], { key = dozor.unique_id(), list = "supervisors" } }
+  entries[2].given = { name = "depot", restart_intensity = { max_restarts = 0 }, children = { { id = "valve", behavior = "valve" } } }
+  start_order.set_entries(entries)
+  start_order.start_root(S, entries[2], entries[2].given)
+
+  -- The second retry becomes due during the first.
+  pump.init_ms = 3000
+  give_up()
+  dozor.sleep(1100)
+  dozor.kill(S.child("depot", "valve").pid)
+  local reload = dozor.spawn(function()
+    start_order.pause(5000)
+    dozor.sleep "infinity"
+  end)
+
+  dozor.sleep(HOUR_MS)
+  test.equal({ S.is_running "plant", S.is_running "depot" }, { true, false })
+  dozor.kill(reload)
+  test.eventually(function() return S.is_running "depot" end)
+end)
+
+--- Returns a reload's plan with one step; see reload/project.lua.
+local function plan_of(action, target)
+  local step = { action = action, changes = {} }
+  return { targets = { target }, steps = { { step = step, target = target } }, entries = {}, old_entries = {} }
+end
+
+local function expect_keeper_to_end(entry)
+  test.eventually(function() return not core.whereis_dest(start_order.keeper_name(entry.key)) end)
+end
+
+test("a root that gives up during the reload that removes it leaves no problem", function()
+  boot(plant "plant")
+  local entry = start_order.entries()[1]
+  local plan = plan_of("remove", { old = entry, path = "plant", root = S.list()[1] })
+  dozor.spawn(function()
+    start_order.pause(5000)
+    give_up()
+    project.apply(plan, 1, {}, {})
+  end)
+
+  expect_keeper_to_end(entry)
+  expect_no_start()
+  test.equal(problem(), nil)
 end)

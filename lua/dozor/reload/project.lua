@@ -646,6 +646,8 @@ local function add(target, watch)
     return
   end
 
+  start_order.add_paused_keeper(target.entry)
+
   -- The children start by an update, which watches them for crashes and does not wait for nodes.
   local empty = util.merge({}, specs.flatten(target.spec))
   empty.children = empty.children and {}

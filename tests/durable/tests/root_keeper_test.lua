@@ -323,3 +323,17 @@ test("a root that gives up during the reload that removes it leaves no problem",
   expect_no_start()
   test.equal(problem(), nil)
 end)
+
+test("a reload that fails to add a root leaves no keeper", function()
+  boot(plant "plant")
+  local entry = { key = dozor.unique_id(), list = "supervisors" }
+  local plan, failure = plan_of("add", { entry = entry, spec = plant "plant" }), nil
+  dozor.spawn(function()
+    local _, err = pcall(project.apply, plan, 1, {}, {})
+    project.undo(plan, 1, {})
+    failure = err
+  end)
+
+  test.equal(test.eventually(function() return failure end).code, "name_taken")
+  expect_keeper_to_end(entry)
+end)

@@ -57,6 +57,12 @@ function M.merge(list)
     local all = by_subject[series.subject] or util.merge(util.merge({}, series), { count = 0, times = {} })
     by_subject[series.subject] = all
 
+    local is_latest = series.times[#series.times] > (all.times[#all.times] or 0)
+    if is_latest then
+      all.reason = series.reason
+      all.path = series.path
+    end
+
     all.count = all.count + series.count
     all.worked_at = math.max(all.worked_at, series.worked_at)
     all.since = math.min(all.since, series.since)

@@ -2,6 +2,7 @@
 
 local dozor = require "dozor"
 local nodes = require "dozor.control.nodes"
+local recurrence = require "dozor.inspect.recurrence"
 local reports = require "dozor.health.report"
 local test = require "dozor.test"
 local util = require "dozor.runtime.util"
@@ -199,4 +200,16 @@ test("the activity of a child that is still in terminate includes its exit reaso
   local pid = dozor.whereis "lingerer"
   cast(1, pid)
   test.equal(require("dozor.inspect.activity").of(pid).text:match "exiting with (.*)", "liveness_probe_failed: no answer")
+end)
+
+test("restarts on several nodes are reported with the reason of the latest", function()
+  local function series(timestamp, reason)
+    return recurrence.group({ { timestamp = timestamp, reason = reason, path = reason } }, function() return "mill" end)[1]
+  end
+
+  local earlier, later = series(1, "jammed"), series(2, "overloaded")
+  for _, replies in ipairs { { earlier, later }, { later, earlier } } do
+    local merged = recurrence.merge(replies)[1]
+    test.equal({ merged.count, merged.reason, merged.path }, { 2, "overloaded", "overloaded" })
+  end
 end)

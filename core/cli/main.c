@@ -15,8 +15,8 @@
 #include "sched/worker.h"
 #include "vm/eval.h"
 
-#define EXIT_PIPE 141  /* 128 + SIGPIPE: the reader of stdout has gone away */
-#define WORDS_MAX 4000 /* maximum number of arguments; they must fit on the Lua stack */
+#define EXIT_PIPE     141  /* 128 + SIGPIPE: the reader of stdout has gone away */
+#define ARGUMENTS_MAX 4000 /* they must fit on the Lua stack */
 
 static const struct cli_command *const commands[] = {&cli_run, &cli_up,   &cli_check,
                                                      &cli_sim, &cli_test, &cli_openapi};
@@ -26,8 +26,11 @@ static const struct cli_command *const commands[] = {&cli_run, &cli_up,   &cli_c
  * command-line arguments. */
 static int run_lua(int argc, char **argv)
 {
+    if (argc - 1 > ARGUMENTS_MAX)
+        return cli_fail(EXIT_USAGE, "a command takes at most %d arguments, got %d", ARGUMENTS_MAX, argc - 1);
+
     char folder[80], names[128] = "";
-    const char *words[WORDS_MAX] = {folder, names};
+    const char *words[2 + ARGUMENTS_MAX] = {folder, names};
     size_t count = 2;
     int code = EXIT_FAILED;
     struct buf message;
@@ -41,7 +44,7 @@ static int run_lua(int argc, char **argv)
         folder[0] = '\0';
     for (size_t i = 0, at = 0; i < COMMANDS; i++)
         at += (size_t)snprintf(names + at, sizeof names - at, "%s ", commands[i]->name);
-    for (int i = 1; i < argc && count < WORDS_MAX; i++)
+    for (int i = 1; i < argc; i++)
         words[count++] = argv[i];
 
     if (eval_main("dozor.cli.main", words, count, &code, &message))

@@ -40,6 +40,12 @@ every_command_has_help_and_takes_options_after_an_argument() {
   expect err "did you mean run?"
 }
 
+too_many_arguments_are_refused_instead_of_dropped() {
+  run 0 "$dozor" status {1..3998} --help
+  run 2 "$dozor" status {1..3999} --help
+  expect err "at most 4000 arguments, got 4001"
+}
+
 manual_page_has_the_tables_and_paragraphs_of_the_help() {
   run 0 "$dozor" run "$manual" "$dozor" 1.0
   expect out ".B state show CHILD"
@@ -445,6 +451,7 @@ run_tests \
   duplicate_signal_counts_as_one_request \
   store_and_cluster_options_after_the_script_need_a_double_dash \
   every_command_has_help_and_takes_options_after_an_argument \
+  too_many_arguments_are_refused_instead_of_dropped \
   a_port_in_use_is_named \
   program_exits_with_1_when_its_last_supervisor_gives_up \
   non_loopback_address_requires_a_secret \

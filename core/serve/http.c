@@ -571,14 +571,18 @@ static bool lists(const struct http *h, const char *name, const char *word)
     const struct field *f = find(h, name);
     const char *s = f ? text_of(h, f->value) : NULL, *end = f ? s + f->value.len : NULL;
     while (s < end) {
-        const char *stop = memchr(s, ',', (size_t)(end - s));
-        stop = stop ? stop : end;
-        while (s < stop && *s == ' ')
+        const char *comma = memchr(s, ',', (size_t)(end - s));
+        const char *stop = comma ? comma : end;
+
+        /* Spaces and tabs may surround an element (RFC 9110, 5.6.1). */
+        while (s < stop && (*s == ' ' || *s == '\t'))
             s++;
+        while (s < stop && (stop[-1] == ' ' || stop[-1] == '\t'))
+            stop--;
 
         if ((size_t)(stop - s) == strlen(word) && ascii_casecmp(s, word, strlen(word)) == 0)
             return true;
-        s = stop + 1;
+        s = comma ? comma + 1 : end;
     }
     return false;
 }

@@ -508,10 +508,11 @@ describe("http_server", function()
       for i = 1, #text do masked[i] = string.char(bit.bxor(text:byte(i), ("\1\2\3\4"):byte((i - 1) % 4 + 1))) end
       return string.char(head) .. (length or string.char(128 + #text)) .. "\1\2\3\4" .. table.concat(masked)
     end
-    local function open(path)
+    local function open(path, connection)
       local c = client.connect(port)
       c:send("GET " .. (path or "/live"))
-      c:send " HTTP/1.1\r\nHost: spec\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+      c:send(" HTTP/1.1\r\nHost: spec\r\nConnection: " .. (connection or "keep-alive, Upgrade"))
+      c:send "\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
       c:send "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
       local status, headers = receive(c, true)
       equal({ status, headers.upgrade, headers["sec-websocket-accept"] }, { 101, "websocket", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" })
@@ -527,6 +528,7 @@ describe("http_server", function()
     equal(c:send(frame(0x81, "as binary")):receive "binary", "\130\9as binary")
     equal(open():send(frame(0x81, "close") .. frame(0x81, "more")):ended(), "\136\5\15\161why")
     equal(open("/greet"):receive "welcome", "\129\7welcome")
+    equal(open("/greet", "TE, Upgrade , keep-alive"):receive "welcome", "\129\7welcome")
     equal(c:send(frame(0x81, "table")):receive "]", "\129\5[1,2]")
     equal(c:send(frame(0x81, "bytes")):receive "]", '\129\12["\u{fffd}\196\141\u{fffd}"]')
     equal(c:send(frame(0x81, "raw bytes")):receive "\141%?", "\129\4?\196\141?")

@@ -427,6 +427,7 @@ describe("the dashboard's redaction", function()
       local first = table.remove(page.get("history", { of = "purchases/p" }).rows)
       equal({ first.title, first.notes }, { "start", { "input { card = <redacted>, seats = 2 }" } })
       contains(page.ids { of = "purchases", where = "card.number>4" }, "is redacted")
+      contains(page.post("workflows/cancel", { to = "purchases", where = "card.number>4", dry_run = 1 }).text, "is redacted")
     end)
   end)
 

@@ -150,22 +150,6 @@ local function words_of(line)
   return words
 end
 
---- Returns the options with which `dozor workflows` selects the workflows that `list` returns.
----@param params { status: string?, where: string? }
----@return table<string, any>
-function M.filters_of(params)
-  local options = { where = words_of(params.where) } ---@type table<string, any>
-  local status = params.status
-  if status == "failed" or status == "stuck" then
-    options[status] = true
-  elseif status then
-    table.insert(options.where, "workflow.status=" .. status)
-  elseif not options.where[1] then
-    options.all = true
-  end
-  return options
-end
-
 --- Refuses conditions that could reveal a redacted value through repeated searches. Any string may contain
 --- such a value, as a URL does, so strings can be compared only for equality.
 local function refuse_secrets(conditions)
@@ -182,6 +166,25 @@ local function refuse_secrets(conditions)
       serve.refuse("%s: the dashboard compares text only with =; use dozor state ls --where", condition[1])
     end
   end
+end
+
+--- Returns the options with which `dozor workflows` selects the workflows that `list` returns. Raises a usage
+--- error for a condition that `list` refuses.
+---@param params { status: string?, where: string? }
+---@return table<string, any>
+function M.filters_of(params)
+  local options = { where = words_of(params.where) } ---@type table<string, any>
+  refuse_secrets(state_where.conditions(options.where))
+
+  local status = params.status
+  if status == "failed" or status == "stuck" then
+    options[status] = true
+  elseif status then
+    table.insert(options.where, "workflow.status=" .. status)
+  elseif not options.where[1] then
+    options.all = true
+  end
+  return options
 end
 
 local function describe_row(supervisor, row, has_workflows)

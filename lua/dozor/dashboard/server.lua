@@ -396,7 +396,10 @@ function M.act_on_workflows(action, params)
 
   local bound = params.dry_run and ("workflow.began_at<=%d"):format(math.ceil(core.wall_ms()))
   local where = ("%s %s"):format(params.where or "", bound or "")
-  local options = params.to:find "/" and {} or entities.filters_of { status = params.status, where = where }
+  local is_valid, filters = pcall(entities.filters_of, { status = params.status, where = where })
+  if not is_valid then return { ok = false, text = text.reason(filters) } end
+
+  local options = params.to:find "/" and {} or filters
   options["dry-run"] = params.dry_run ~= nil
   options.json = params.dry_run ~= nil
 

@@ -50,8 +50,8 @@ struct supervisor {
     bool was_stopped;  /* it has received a STOP, even if it was already giving up */
     bool child_failed; /* see struct sup_exit */
     bool root;         /* the supervisor has exited, and was not nested */
-    uint32_t
-        forgotten_below; /* the sum of `sup.forgotten` of the subtrees that its shutdown has stopped here */
+    /* The sum of `sup.forgotten` of the subtrees that its shutdown has stopped on this node. */
+    uint32_t forgotten_below;
     uint64_t name_ref;   /* the ref of the request that registers the cluster-wide name */
     uint64_t leases_ref; /* the ref of the call to the coordinator that the starts are waiting for, or 0 */
     char *id;            /* the name, or sup_<n>@<node id> */

@@ -125,6 +125,7 @@ two_users_join_with_a_secret_or_insecure() {
 }
 
 overflow_uid_disables_the_check_only_in_a_user_namespace() {
+  grep -q ' 4294967295$' /proc/self/uid_map || { echo "  skipped: this is already a user namespace" && return; }
   expect_cluster "${as_nobody[@]}"
   expect_no a "$WARNING"
 

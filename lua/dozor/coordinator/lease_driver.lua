@@ -7,10 +7,11 @@
 --- processes that run under the lease, are paused until one does. It is *lost* when the node has given it up,
 --- and has *ended* when its row is gone.
 ---
---- `run` repeats these steps, usually every `lease.RENEW_MS`:
+--- `run` repeats these steps, usually every `lease_rules.RENEW_MS`:
 ---   1. `renew` sends a renewal, whose reply lists all leases. A node without a lease only reads them.
----   2. `lease.step` turns the reply into a decision, and `apply` carries it out. It passes the new validity
----      on (`publish`), ends the leases that have stopped advancing (`expire`), and may `give_up` this one.
+---   2. `lease_rules.step` turns the reply into a decision, and `apply` carries it out. It passes the new
+---      validity on (`publish`), ends the leases that have stopped advancing (`expire`), and may `give_up`
+---      this one.
 ---   3. A node without a lease calls `try_to_acquire`, which adds one unless `find_obstacle` objects.
 --- Two more tasks may give the lease up: `watch_for_isolation`, and for PostgreSQL `watch_timelines`.
 ---
@@ -560,7 +561,7 @@ local function report_copies()
   end
 end
 
---- Carries out what `lease.step` has decided.
+--- Carries out what `lease_rules.step` has decided.
 ---@param decision dozor.coordinator.LeaseDecision
 local function apply(decision)
   -- This node's lease comes first, because the steps for the other leases wait for the store.

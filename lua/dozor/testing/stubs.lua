@@ -3,7 +3,7 @@
 ---
 --- The test publishes a description of each stub. Simulated nodes read it from a file that they all share, so
 --- a node that starts later gets the stub before it loads any code. With the real clock there is one node,
---- and the description is one of its settings. In both cases a worker applies it in `settings.catch_up`.
+--- and the description is one of its settings. A worker applies either in `runtime_settings.catch_up`.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"

@@ -878,12 +878,12 @@ function Flow.queue(supervisor, id) end
 ---@field command string[]|string the program and its arguments; a string is run by sh
 ---@field cwd? string the working directory, resolved as by `dozor.resolve_path`; default "."
 ---Added to the host's environment; false removes a variable. `PGPASSWORD`, `OTEL_EXPORTER_OTLP_*HEADERS` and
----`DOZOR_*` are not inherited.
+---`DOZOR_*` are not inherited. Another `user` inherits only `PATH`, `TZ` and the locale.
 ---@field env? table<string, string|false>
 ---**Experimental.**
 ---Runs the program as this user, with the user's primary and supplementary groups and none of the node's.
 ---`HOME`, `USER`, `LOGNAME` and `SHELL` are set as by systemd's `User=`, unless `env` gives them. The start
----fails if the user is unknown, or is not the node's own and the node is not root.
+---fails if the user is unknown, cannot enter `cwd`, or is not the node's own and the node is not root.
 ---@field user? string
 ---The readiness condition that `init` waits for: a line of output that matches a pattern, the program's exit
 ---with a given code, or the first success of a probe. By default, `init` does not wait. The child's

@@ -2,7 +2,6 @@
 --- needs a new program.
 
 local command = require "support.command"
-local dozor = require "dozor"
 local rows = require "rows"
 local test = require "dozor.test"
 local text = require "dozor.control.text"

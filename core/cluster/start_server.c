@@ -166,15 +166,15 @@ static void kill_start(struct thread *t, struct pid reserved)
     proc_send_signal(t, MSG_KILL, PID_NONE, reserved, 0, NULL);
 }
 
-/* Cancels a start as a local caller does, so that a process with an early state runs `terminate`. A supervisor
- * is killed instead, and its children then stop as orphans. */
+/* Cancels a start. A process that must clean up is notified, as by a local caller. Any other is killed, which
+ * works even if its `init` blocks the thread. A killed supervisor's children stop as orphans. */
 static void cancel_start(struct start_server *s, const struct served *r)
 {
     const struct slot *slot = rt_slot(s->rt, r->reserved);
-    if (slot && slot_is_system(slot))
-        kill_start(s->system, r->reserved);
-    else
+    if (slot && table_has_cleanup(slot))
         proc_send_signal(s->system, MSG_CALL_ENDED, r->caller.pid, r->reserved, r->caller.ref, NULL);
+    else
+        kill_start(s->system, r->reserved);
 }
 
 static void refuse(struct start_server *s, struct caller caller, int err, const char *message)

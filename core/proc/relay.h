@@ -13,6 +13,7 @@
 static inline void relay_begin(struct proc *p)
 {
     p->wait->relays = true;
+    table_set_has_cleanup(p->slot, true);
     p->role &= (uint8_t) ~(ROLE_GUARDED | ROLE_REMOTE_CHILD);
 }
 

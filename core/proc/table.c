@@ -92,6 +92,7 @@ int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t nod
     atomic_store_explicit(&s->ending, 0, memory_order_relaxed);
     atomic_store_explicit(&s->stopped, 0, memory_order_relaxed);
     table_set_asked(s, false);
+    table_set_has_cleanup(s, false);
     s->was_called_by_name = false;
     atomic_store_explicit(&s->parent, 0, memory_order_relaxed);
     table_set_limits(s, 0, 0);

@@ -55,6 +55,7 @@ struct slot {
     _Atomic uint8_t asked;   /* it has not yet taken a REQ_HAND_OVER, or the last one was "final" */
     /* A call by name has arrived during `init` or `terminate`. Only the process's own thread uses this. */
     bool was_called_by_name;
+    _Atomic uint8_t has_cleanup; /* see table_set_has_cleanup */
     /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
     _Atomic uint64_t parent;
     /* See work.h. Both are zero in a free slot. */
@@ -140,6 +141,17 @@ static inline bool table_is_stopped(const struct slot *s)
 }
 /* True if the process, or an ancestor on this node, has been sent a STOP. */
 bool table_is_in_stopped_tree(const struct table *t, struct pid pid);
+
+/* Records that a starting process has work to do if its start is cancelled, because it has an early state or
+ * is a relay. relaxed: a cancellation that misses the flag counts as having come first. */
+static inline void table_set_has_cleanup(struct slot *s, bool has_cleanup)
+{
+    atomic_store_explicit(&s->has_cleanup, has_cleanup, memory_order_relaxed);
+}
+static inline bool table_has_cleanup(const struct slot *s)
+{
+    return atomic_load_explicit(&s->has_cleanup, memory_order_relaxed);
+}
 
 static inline void table_set_asked(struct slot *s, bool is_asked)
 {

@@ -75,6 +75,7 @@ static void start_that_completes_while_its_cancellation_is_in_the_inbox_is_stopp
     world_run(&w, 20);
 
     struct proc *p = &starting->proc;
+    table_set_has_cleanup(p->slot, true);
     uint32_t node = nodes_resolve(&h->runtime.rt.nodes, calls_find_kind(&p->calls, MSG_SPAWN)->from.node);
     const uint8_t frame[] = {0x92, (uint8_t)cancel.gen, MSG_CALL_ENDED};
     assert_int_equal(start_receive_cancel(&h->cluster->served, node, frame, sizeof frame), 0);

@@ -1,5 +1,5 @@
 --- probe.lua - a child that appends a line to the ledger (the file DOZOR_LEDGER) when it starts and when it exits.
---- Args: label, options { init_ms, init_error, end_ms, end_on (limits end_ms to that node), trap, crash_once }.
+--- Args: label, options { init_ms, init_blocks, init_error, end_ms, end_on (limits end_ms to that node), trap, crash_once }.
 --- Calls: "label", "get", "args", "node", { "echo", v }, { "make", bytes }, { "sleep", ms, after = name }
 --- (`after` first waits until that name is registered).
 --- Casts: "inc", "crash", "stuck" (C code that does not return), { "burn", ms }, { "exit", reason }, { "push", v },
@@ -26,6 +26,7 @@ function M.init(label, options)
     note("init", label)
     dozor.sleep(options.init_ms)
   end
+  if options.init_blocks then dozor.uv.sleep(2 ^ 31 - 1) end
   if options.init_error then error(options.init_error) end
   if options.crash_once then
     local mark = os.getenv "DOZOR_LEDGER" .. "." .. label

@@ -168,10 +168,26 @@ local function a_worker_of_its_own(w)
   w:ok(where ~= workers[1] and where ~= workers[2], "a supervisor's child gets one, too: " .. w:show(where))
 end
 
+--- Returns a case in which a supervisor on "a" starts a child whose `init` blocks its own worker for good.
+local function blocked_init(is_remote, shutdown_timeout_ms)
+  return function(w)
+    local a, b = w:cluster { "a", "b" }
+    local cause = a:run([[
+      local node, shutdown_timeout_ms = ...
+      local _, err = pcall(dozor.supervisor.start_child, dozor.supervisor.start { children = {} }, {
+        id = "kid", behavior = "probe", args = { "kid", { init_blocks = true } }, own_worker = true,
+        node_selector = { node = node }, start_timeout_ms = 500, shutdown_timeout_ms = shutdown_timeout_ms })
+      return (err.cause or err).code ]], is_remote and b.id or a.id, shutdown_timeout_ms)
+    w:equal(cause, "timeout", "the cause of the failed start")
+  end
+end
+
 return {
   { name = "a node that only others can reach becomes unreachable after 10 s, on both sides", fn = unreachable },
   { name = "a stream of 16 MiB messages delays other calls by less than 50 ms", fn = bulk_delays_nobody },
   { name = "messages from a long turn are sent before the turn ends", fn = a_long_turn },
   { name = "a process spawned on a frozen node does not survive", fn = a_plain_spawn_on_a_frozen_node },
   { name = "own_worker works on another node", fn = a_worker_of_its_own },
+  { name = "a remote init that blocks its own worker times out", fn = blocked_init(true, "infinity") },
+  { name = "a local init that blocks its own worker times out", fn = blocked_init(false, 100) },
 }

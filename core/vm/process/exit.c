@@ -36,6 +36,24 @@ static void blame_durable_work(struct proc *p, const struct co *co)
         p->exit_how = EXIT_BY_MESSAGE;
 }
 
+/* Puts a message to the process's address back into the mailbox if its turn has not reached the handler, so
+ * that the exit returns it to its sender. An activation's own messages have other ways to be repeated. */
+static void put_back_unhandled(struct proc *p, struct co *co)
+{
+    if (!co->is_unhandled)
+        return;
+
+    struct msg *m = co->phase == PHASE_CALL ? calls_find(&p->calls, co->from, co->ref) : co->msg;
+    if (!m || !msg_is_addressed(m) || m->activation)
+        return;
+
+    if (m->kind == MSG_CALL)
+        calls_remove(&p->calls, m->from, m->ref);
+    else
+        co->msg = NULL;
+    mailbox_push_front(&p->mail, m);
+}
+
 struct co *vm_exit_begin(struct vm *vm, struct proc *p)
 {
     ASSERT(p->flags & PROC_EXITING);
@@ -46,6 +64,7 @@ struct co *vm_exit_begin(struct vm *vm, struct proc *p)
         process_unwait(vm->thread, p);
     if (p->kind_data) {
         blame_durable_work(p, p->kind_data);
+        put_back_unhandled(p, p->kind_data);
         co_recycle(vm, p->kind_data);
     }
     if (!(p->flags & PROC_STARTED))

@@ -122,6 +122,18 @@ function M.note_encoded(activation, needs_save)
   if needs_save and activation.key then checkpoint.version = activation.version + 1 end
 end
 
+--- Saves a checkpoint before the handler of a message that has already left the mailbox.
+local function save_before_turn(activation, save)
+  local used_at = activation.used_at
+
+  core.set_unhandled(true) -- a stop interrupts these waits if the store is late
+  store.await_room()
+  save(activation)
+  core.set_unhandled(false)
+
+  activation.used_at = used_at -- a checkpoint does not keep a child awake
+end
+
 local function end_callback(checkpoint, ...)
   checkpoint.phase = "between_turns"
   return ...
@@ -143,10 +155,7 @@ function M.wrap(callbacks, save)
         if begins_stop then checkpoint.eager_until = UNTIL_EXIT end
 
         if (phase == "durable" or begins_stop) and checkpoint.due_at then
-          local used_at = activation.used_at
-          store.await_room()
-          save(activation)
-          activation.used_at = used_at -- a checkpoint does not keep a child awake
+          save_before_turn(activation, save)
         end
 
         checkpoint.phase = phase

@@ -70,6 +70,17 @@ test("many turns make one save, and reads make none", function()
   test.equal({ saved(), saves }, { 107, 1 })
 end)
 
+--- Makes the store hang, and returns a function that ends the hang.
+local function hang_store()
+  local connection = require "dozor.store.connection"
+  local bytes_of = connection.bytes_of
+  function connection.bytes_of(...)
+    while connection.bytes_of ~= bytes_of do dozor.sleep(10) end
+    return bytes_of(...)
+  end
+  return function() connection.bytes_of = bytes_of end
+end
+
 --- Makes 100 checkpoints of 50 KB due while the store hangs. Returns the number of saves that have begun, and a function that ends the hang.
 local function crowd_hung_store(hang_ms)
   start()
@@ -77,18 +88,17 @@ local function crowd_hung_store(hang_ms)
     dozor.call(dozor.address("rooms", "r" .. i), { add = 1, extra = ("x"):rep(50000) })
   end
 
-  local connection = require "dozor.store.connection"
-  local bytes_of, run, saves = connection.bytes_of, store.run, 0
-  function connection.bytes_of(...)
-    while connection.bytes_of ~= bytes_of do dozor.sleep(10) end
-    return bytes_of(...)
-  end
+  local resume = hang_store()
+  local run, saves = store.run, 0
   function store.run(operation)
     if operation[1] == "save" then saves = saves + 1 end
     return run(operation)
   end
   dozor.sleep(1000 + hang_ms)
-  return saves, function() connection.bytes_of, store.run = bytes_of, run end
+  return saves, function()
+    resume()
+    store.run = run
+  end
 end
 
 test("checkpoints wait for room in the store's queue, and killed waiters block no others", function()
@@ -261,6 +271,29 @@ for calls = 0, 2, 2 do
     dozor.sleep(10)
     dozor.stop(dozor.whereis(room), "shutdown", 2000)
     test.equal(saved(), 8 + calls)
+  end)
+end
+
+for _, verb in ipairs { "cast", "send", "call" } do
+  test("a stop that interrupts its first checkpoint leaves the next " .. verb .. " to the successor", function()
+    start(nil, 60000)
+    dozor.cast(room, { sleep = 500 })
+    dozor.spawn(function()
+      dozor[verb](room, { add = 10, extra = "first" })
+      dozor.cast(room, { add = 100, extra = "second" })
+    end)
+    dozor.sleep(10)
+
+    local resume = hang_store()
+    dozor.spawn(function()
+      dozor.sleep(4000)
+      resume()
+    end)
+    dozor.stop(dozor.whereis(room), "shutdown", 5000)
+
+    dozor.sleep(5000)
+    dozor.stop(dozor.whereis(room))
+    test.equal(saved_state.decode(coordinator.call("peek", "rooms/1")).fields, { x = 117, extra = "second" })
   end)
 end
 

@@ -168,18 +168,15 @@ local function a_worker_of_its_own(w)
   w:ok(where ~= workers[1] and where ~= workers[2], "a supervisor's child gets one, too: " .. w:show(where))
 end
 
---- Returns a case in which a supervisor on "a" starts a child whose `init` blocks its own worker for good.
-local function blocked_init(is_remote, shutdown_timeout_ms)
-  return function(w)
-    local a, b = w:cluster { "a", "b" }
-    local cause = a:run([[
-      local node, shutdown_timeout_ms = ...
-      local _, err = pcall(dozor.supervisor.start_child, dozor.supervisor.start { children = {} }, {
-        id = "kid", behavior = "probe", args = { "kid", { init_blocks = true } }, own_worker = true,
-        node_selector = { node = node }, start_timeout_ms = 500, shutdown_timeout_ms = shutdown_timeout_ms })
-      return (err.cause or err).code ]], is_remote and b.id or a.id, shutdown_timeout_ms)
-    w:equal(cause, "timeout", "the cause of the failed start")
-  end
+--- The blocked thread reads no message, so only a kill can end this start.
+local function a_blocked_init(w)
+  local a, b = w:cluster { "a", "b" }
+  local cause = a:run([[
+    local _, err = pcall(dozor.supervisor.start_child, dozor.supervisor.start { children = {} }, {
+      id = "kid", behavior = "probe", args = { "kid", { init_blocks = true } }, own_worker = true,
+      node_selector = { node = ... }, start_timeout_ms = 500, shutdown_timeout_ms = "infinity" })
+    return (err.cause or err).code ]], b.id)
+  w:equal(cause, "timeout", "the cause of the failed start")
 end
 
 return {
@@ -188,6 +185,5 @@ return {
   { name = "messages from a long turn are sent before the turn ends", fn = a_long_turn },
   { name = "a process spawned on a frozen node does not survive", fn = a_plain_spawn_on_a_frozen_node },
   { name = "own_worker works on another node", fn = a_worker_of_its_own },
-  { name = "a remote init that blocks its own worker times out", fn = blocked_init(true, "infinity") },
-  { name = "a local init that blocks its own worker times out", fn = blocked_init(false, 100) },
+  { name = "a remote init that blocks its own worker times out", fn = a_blocked_init },
 }

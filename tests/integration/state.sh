@@ -434,6 +434,33 @@ LUA
   expect err "largest processes of one behaviour: $(grep -c "process killed: out of memory" "$work/err.log")"
 }
 
+stopping_node_saves_the_checkpoints_of_a_well_filled_worker() {
+  write behaviors/gallery.lua <<'LUA'
+local dozor = require "dozor"
+local M = { durable = { "picture" }, checkpoint_ms = 600000 }
+function M.init() return {} end
+function M.handle_call(msg, s)
+  if msg == "paint" then s.picture = dozor.self() .. ("x"):rep(50000) end
+  return s.picture ~= nil
+end
+return M
+LUA
+  write galleries.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.start_shared { name = "galleries", child_template = { behavior = "gallery" } }
+local count = 0
+for i = 1, 800 do
+  if dozor.call(dozor.address("galleries", "g" .. i), arg[1], 60000) then count = count + 1 end
+end
+print(count .. " pictures")
+dozor.shutdown()
+LUA
+  run 0 "$dozor" run --workers 1 --worker-memory-mb 64 --store "$work/galleries" "$work/galleries.lua" paint
+  ! says err "out of memory" || fail "children were killed"
+  run 0 "$dozor" run --store "$work/galleries" "$work/galleries.lua" count
+  expect out "800 pictures"
+}
+
 large_state_is_logged_once_with_its_largest_field() {
   write behaviors/logbook.lua <<'LUA'
 local M = { durable = { "count", "lines" } }
@@ -710,6 +737,7 @@ run_tests \
   backup_of_a_cluster_without_a_shared_store_needs_a_node \
   backup_contains_acknowledged_changes_and_does_not_block_the_agent \
   every_checkpointed_child_that_is_killed_for_memory_is_reported \
+  stopping_node_saves_the_checkpoints_of_a_well_filled_worker \
   large_state_is_logged_once_with_its_largest_field \
   store_flush_syncs_each_change_before_its_reply \
   shutdown_does_not_wait_for_an_unavailable_store \

@@ -157,6 +157,7 @@ void vm_exit_crash(struct vm *vm, struct co *co)
     if (!decided && (phase == PHASE_CALL || (co->msg && (co->msg->flags & MSG_ADDRESSED))))
         p->exit_how = EXIT_BY_MESSAGE;
     blame_durable_work(p, co);
+    put_back_unhandled(p, co);
 
     if (starting) {
         start_spawns_abandon(vm, p);

@@ -274,15 +274,23 @@ for calls = 0, 2, 2 do
   end)
 end
 
+--- Gives the room a slow turn, and queues a message behind it. Its sender then casts a second one.
+local function queue_two_messages(verb, slow_turn)
+  local pid = dozor.whereis(room)
+  dozor.cast(room, slow_turn)
+  test.eventually(function() return dozor.info(pid).mailbox == 0 end)
+
+  dozor.spawn(function()
+    dozor[verb](room, { add = 10, extra = "first" })
+    dozor.cast(room, { add = 100, extra = "second" })
+  end)
+  test.eventually(function() return dozor.info(pid).mailbox > 0 end)
+end
+
 for _, verb in ipairs { "cast", "send", "call" } do
   test("a stop that interrupts its first checkpoint leaves the next " .. verb .. " to the successor", function()
     start(nil, 60000)
-    dozor.cast(room, { sleep = 500 })
-    dozor.spawn(function()
-      dozor[verb](room, { add = 10, extra = "first" })
-      dozor.cast(room, { add = 100, extra = "second" })
-    end)
-    dozor.sleep(10)
+    queue_two_messages(verb, { sleep = 500 })
 
     local resume = hang_store()
     dozor.spawn(function()
@@ -291,9 +299,20 @@ for _, verb in ipairs { "cast", "send", "call" } do
     end)
     dozor.stop(dozor.whereis(room), "shutdown", 5000)
 
-    dozor.sleep(5000)
+    test.eventually(function() return call() >= 107 end)
     dozor.stop(dozor.whereis(room))
     test.equal(saved_state.decode(coordinator.call("peek", "rooms/1")).fields, { x = 117, extra = "second" })
+  end)
+
+  test("a stop whose first checkpoint crashes leaves the next " .. verb .. " to the successor", function()
+    test.expect_crash "cannot be sent"
+    start(nil, 60000)
+    for _ = 1, 20 do call() end -- these turns would find the unsavable state at once
+    queue_two_messages(verb, { sleep = 500, spoil = true })
+    dozor.stop(dozor.whereis(room))
+
+    test.eventually(function() return call() >= 100 end)
+    test.equal(call(), 110)
   end)
 end
 

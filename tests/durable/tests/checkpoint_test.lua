@@ -1,5 +1,6 @@
 --- checkpoint_test.lua - behaviours with `checkpoint_ms`.
 
+local core = require "dozor.core"
 local dozor = require "dozor"
 local saved_state = require "dozor.store.saved_state"
 local coordinator = require "dozor.routing.coordinator"
@@ -128,6 +129,27 @@ test("a child that is stopped while it waits for room saves its checkpoint", fun
   end)
   dozor.stop(dozor.whereis(dozor.address("rooms", "r100")))
   test.equal(saved "rooms/r100", 1)
+end)
+
+test("on a well-filled worker, checkpoints wait for room even in an outage, and a stop loses none", function()
+  local memory_mb = core.worker_memory_mb
+  core.worker_memory_mb = 1 -- the worker looks full to the store's client, but kills no process
+  local saves, resume = crowd_hung_store(3000)
+
+  local stopped = 0
+  for i = 1, 100 do
+    dozor.spawn(function()
+      dozor.stop(dozor.whereis(dozor.address("rooms", "r" .. i)))
+      stopped = stopped + 1
+    end)
+  end
+  dozor.sleep(1000) -- the outage lasts into the stop
+  resume()
+  test.eventually(function() return stopped == 100 end)
+  core.worker_memory_mb = memory_mb
+
+  test.equal(saves, 43)
+  for i = 1, 100 do test.equal(saved("rooms/r" .. i), 1) end
 end)
 
 test("the period counts from the first unsaved turn", function()

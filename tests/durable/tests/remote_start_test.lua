@@ -26,3 +26,20 @@ test("the terminate of a cancelled remote start is killed at the shutdown timeou
   time_out(500, 6000)
   test.equal(dozor.receive(10000), nil)
 end)
+
+--- These names resolve on the other node, to a spec and to another worker's table, so each start has a relay.
+for field, name in pairs { supervisor = "never_ready_tree", behavior = "never_ready_table" } do
+  test("a cancelled remote start of a registered " .. field .. " runs terminate", function()
+    local node = test.start_node()
+    dozor.spawn("registrar", {}, { node = node, own_worker = true })
+
+    test.raises("timeout", dozor.supervisor.start_child, dozor.supervisor.start { children = {} }, {
+      id = "slow",
+      [field] = name,
+      args = { dozor.self(), 3000 },
+      node_selector = { node = node },
+      start_timeout_ms = 500,
+    })
+    test.equal(dozor.receive(0), "terminated")
+  end)
+end

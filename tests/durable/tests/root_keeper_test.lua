@@ -286,7 +286,7 @@ test("no root begins a retry while a reload waits for that of another", function
   -- The second retry becomes due during the first.
   pump.init_ms = 3000
   give_up()
-  dozor.sleep(1100)
+  seconds_until_start()
   dozor.kill(S.child("depot", "valve").pid)
   local reload = dozor.spawn(function()
     start_order.pause(5000)

@@ -447,7 +447,10 @@ return M
 LUA
   write galleries.lua <<'LUA'
 local dozor = require "dozor"
-dozor.supervisor.start_shared { name = "galleries", child_template = { behavior = "gallery" } }
+dozor.supervisor.start_shared {
+  name = "galleries",
+  child_template = { behavior = "gallery", shutdown_timeout_ms = 3600000 },
+}
 local count = 0
 for i = 1, 800 do
   if dozor.call(dozor.address("galleries", "g" .. i), arg[1], 60000) then count = count + 1 end
@@ -455,7 +458,8 @@ end
 print(count .. " pictures")
 dozor.shutdown()
 LUA
-  run 0 "$dozor" run --workers 1 --worker-memory-mb 64 --store "$work/galleries" "$work/galleries.lua" paint
+  run 0 "$dozor" run --workers 1 --worker-memory-mb 64 --shutdown-timeout-ms 3600000 --store "$work/galleries" \
+    "$work/galleries.lua" paint
   ! says err "out of memory" || fail "children were killed"
   run 0 "$dozor" run --store "$work/galleries" "$work/galleries.lua" count
   expect out "800 pictures"

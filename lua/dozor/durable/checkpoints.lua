@@ -126,7 +126,7 @@ end
 local function save_before_turn(activation, save)
   local used_at = activation.used_at
 
-  core.set_unhandled(true) -- a stop interrupts these waits if the store is late
+  core.set_unhandled(true) -- the stop's time limit may interrupt these waits
   store.await_room()
   save(activation)
   core.set_unhandled(false)

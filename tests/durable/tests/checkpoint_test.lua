@@ -56,9 +56,9 @@ end
 test("many turns make one save, and reads make none", function()
   start()
   local run, saves = store.run, 0
-  function store.run(operation)
+  function store.run(operation, ...)
     if operation[1] == "save" then saves = saves + 1 end
-    return run(operation)
+    return run(operation, ...)
   end
   for _ = 1, 100 do
     call { add = 1 }
@@ -68,6 +68,7 @@ test("many turns make one save, and reads make none", function()
     dozor.sleep(100)
     call()
   end
+  store.run = run
   test.equal({ saved(), saves }, { 107, 1 })
 end)
 
@@ -91,9 +92,9 @@ local function crowd_hung_store(hang_ms)
 
   local resume = hang_store()
   local run, saves = store.run, 0
-  function store.run(operation)
+  function store.run(operation, ...)
     if operation[1] == "save" then saves = saves + 1 end
-    return run(operation)
+    return run(operation, ...)
   end
   dozor.sleep(1000 + hang_ms)
   return saves, function()
@@ -338,6 +339,43 @@ for _, verb in ipairs { "cast", "send", "call" } do
   end)
 end
 
+for _, verb in ipairs { "cast", "call" } do
+  test("a late store does not make a stop drop a queued " .. verb .. " to the pid", function()
+    start(nil, 60000)
+    local pid = dozor.whereis(room)
+    dozor.cast(pid, { sleep = 500 })
+    dozor.spawn(function() dozor[verb](pid, { add = 10, sleep = 10 }) end)
+    test.eventually(function() return dozor.info(pid).mailbox == 1 end)
+    dozor.cast(pid, { add = 100, sleep = 10 })
+
+    local resume = hang_store()
+    dozor.spawn(function()
+      dozor.sleep(4000)
+      resume()
+    end)
+    dozor.stop(pid, "shutdown", 10000)
+    test.equal(saved(), 117)
+  end)
+end
+
+test("a late save before a reply does not make a stop drop the messages after that call", function()
+  start(nil, 60000)
+  local pid = dozor.whereis(room)
+  dozor.cast(pid, { sleep = 500 })
+  dozor.spawn(function() dozor.call(pid, { add = 10, sleep = 1000 }, 60000) end)
+  test.eventually(function() return dozor.info(pid).mailbox == 1 end)
+  dozor.cast(pid, { add = 100, sleep = 10 })
+
+  dozor.spawn(function()
+    test.eventually(function() return saved() == 7 end) -- the stop's first checkpoint
+    local resume = hang_store()
+    dozor.sleep(5000)
+    resume()
+  end)
+  dozor.stop(pid, "shutdown", 20000)
+  test.equal(saved(), 117)
+end)
+
 test("a backlog of calls shares its saves during a stop", function()
   start(nil, 60000)
   dozor.cast(room, { sleep = 500 })
@@ -351,9 +389,9 @@ test("a backlog of calls shares its saves during a stop", function()
   dozor.sleep(10)
 
   local run, saves = store.run, 0
-  function store.run(operation)
+  function store.run(operation, ...)
     if operation[1] == "save" then saves = saves + 1 end
-    return run(operation)
+    return run(operation, ...)
   end
   dozor.stop(dozor.whereis(room))
   store.run = run

@@ -29,6 +29,9 @@ enum request {
      * "none". See place_pin_of. */
     REQ_PIN_OF = 14,
     REQ_UPDATE = 15, /* { spec=, ... } or { step=, ... }: see supervisor/machine/update.h */
+    /* { id=, nodes = list of { id=, attributes= } } -> the ids of those nodes that match the `where` of the
+     * child's selector. The list is empty if the selector has no `where`. */
+    REQ_MATCH_WHERE = 16,
 
     /* A request to a supervisor: id -> { args =, is_exit_ignored = } (see sup_child), or nil. */
     REQ_CHILD_DETAILS = 29,

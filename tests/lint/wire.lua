@@ -40,6 +40,7 @@ local STRINGS = {
   { "process", "lua/dozor/groups.lua", 'spawn%.unless_running%("(.-)"' },
   { "process", "lua/dozor/inspect/dismissals.lua", 'M.MONITOR = "(.-)"' },
   { "process", "lua/dozor/routing/coordinator.lua", 'NAME = "(.-)"' },
+  { "process", "lua/dozor/routing/home_process.lua", 'local NAME = "(.-)"' },
   { "tls digest", "core/net/tls.c", 'digest%[%] = "(.-)"' },
   { "tls identity", "core/net/tls.c", 'identity%[%] = "(.-)"' },
   { "tls kdf", "core/net/tls.c", 'EVP_KDF_fetch%(NULL, "(.-)"' },

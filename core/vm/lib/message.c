@@ -634,6 +634,7 @@ static const struct {
     REQUEST(SELECT_NODE, "selecting a node"),
     REQUEST(PIN_CHILD, "request"),
     REQUEST(PIN_OF, "request"),
+    REQUEST(MATCH_WHERE, "request"),
     REQUEST(STAYS_STOPPED, "request"),
     REQUEST(CHILD_DETAILS, "request"),
     REQUEST(LISTED_SPEC, "request"),

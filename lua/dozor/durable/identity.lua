@@ -3,12 +3,10 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
-local store = require "dozor.store.client"
 local errors = require "dozor.runtime.errors"
+local home = require "dozor.durable.home"
 local log = require "dozor.log"
 local paths = require "dozor.runtime.path"
-local process = require "dozor.process"
-local core_request = require "dozor.runtime.request"
 
 local M = {}
 
@@ -17,22 +15,6 @@ local has_warned = {} -- by behaviour name
 local function invalid(name, field, text)
   local fields = { field = field, durable = true, declined = field == "store" or nil }
   errors.raise("invalid_spec", ("durable behaviour '%s': %s"):format(name, text), fields)
-end
-
---- Pins a child to its current node, if its selector would always start it there. A child that runs wherever
---- its supervisor does is pinned only if that supervisor can be pinned too, and so on up to the root. Returns
---- false if the child could start on another node.
-local function pin(sup, child_path)
-  local id = paths.last(child_path)
-  local pinned_to = core_request.call(sup, core_request.PIN_OF, id)
-  if pinned_to == "none" then return false end
-
-  local sup_path = child_path:match "^(.*)/"
-  local follows_movable_supervisor = pinned_to == "supervisor" and sup_path:find "/"
-  if follows_movable_supervisor and not pin(process.info(sup).supervisor, sup_path) then return false end
-
-  core_request.call(sup, core_request.PIN_CHILD, id)
-  return true
 end
 
 local function warn_of_missing_supervisor(name)
@@ -60,13 +42,8 @@ function M.check_key(name, behavior, key, has_generated_id)
     invalid(name, "id", "the child must have an explicit id; start it with supervisor.ensure_child")
   end
 
-  -- In a cluster without a shared store, the record exists only on this node, so the child must not move.
-  if store.shared() or not core.is_clustered() then return end
-  if not pin(core.own_info().supervisor, key) then
-    local text = "the child could start on %s without its saved state. Configure a shared store "
-      .. "(postgresql://...), or pin the child with node_selector = { node = ... }"
-    invalid(name, "store", text:format(core.node()))
-  end
+  local refusal = home.admit(key)
+  if refusal then invalid(name, "store", refusal) end
 end
 
 return M

@@ -27,7 +27,11 @@ end
 
 ---@param options dozor.routing.RootOptions
 local function spawn_root(spec, options)
-  if core.is_clustered() then require("dozor.routing.expected_nodes").await(spec) end
+  if core.is_clustered() then
+    require("dozor.routing.expected_nodes").await(spec)
+    if spec.name then require("dozor.routing.home_process").watch() end -- only these have durable children
+  end
+
   core.spawn_supervisor(spec, options.is_helper or core.own_path() ~= nil, options.is_retry)
   return core.result()
 end

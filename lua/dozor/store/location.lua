@@ -39,7 +39,8 @@ function M.url() return core.store and core.store:match "^postgres[ql]*://.*" en
 ---@return string?
 function M.shared_file() return core.store and core.store:match "^shared:(.*)$" end
 
---- True if all nodes have the same records.
+--- True if other nodes can have the same records. A node on another machine, or in another folder, may still
+--- have a file of its own; see durable/home.lua.
 ---@return boolean
 function M.shared() return (M.url() or M.shared_file()) ~= nil end
 

@@ -1,10 +1,9 @@
---- users.lua - which running nodes use a shared SQLite store. This module runs outside a host.
+--- users.lua - which running nodes use a shared SQLite store. This module also runs outside a host.
 ---
 --- NAME.db.nodes has a line for each node: its id, and then the ids that its config lists. The node's agent
 --- locks the line's first byte. The kernel releases that lock after any crash, unlike a lease.
 
 local ffi = require "ffi"
-local posix = require "dozor.store.common.posix"
 local luv = require "luv"
 
 ffi.cdef [[
@@ -46,6 +45,7 @@ end
 
 --- Calls `find` until it finds no node. Returns an error message if one remains after LINGER_MS.
 local function refusal_after_waiting(path, find)
+  local posix = require "dozor.store.common.posix" -- a worker must not get its C types, which users declare too
   local deadline = posix.now_ms() + LINGER_MS
   for id in find do
     if posix.now_ms() > deadline then
@@ -90,6 +90,21 @@ function M.add(fd, settings, in_turn)
   end
 
   return refusal_after_waiting(settings.path, function() return in_turn(try_to_add) end)
+end
+
+--- Whether a running node uses the store. Changes no file.
+---@param path string the database file
+---@param node string
+---@return boolean? is_user nil if the list of users cannot be opened
+---@return string? error
+function M.includes(path, node)
+  local fd, err, code = luv.fs_open(path .. ".nodes", "r", 0)
+  if code == "ENOENT" then return false end
+  if not fd then return nil, err end
+
+  local found = find_running(fd, function(id) return id == node end)
+  luv.fs_close(fd)
+  return found ~= nil
 end
 
 --- Refuses a launch if a running node that its config does not list uses the store. Changes no file.

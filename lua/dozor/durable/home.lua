@@ -1,0 +1,200 @@
+--- home.lua - keeps a durable process that is not a unit from starting on a store that lacks its record.
+---
+--- A child's *home* is the store of its root supervisor's node (routing/home_process.lua). A child that starts
+--- only at home finds its record on every node. On any other store, the child must be *pinned*, so that it
+--- never starts on another node. A node on PostgreSQL always counts as being at home.
+
+local core = require "dozor.core"
+local cluster = require "dozor.cluster"
+local store = require "dozor.store.client"
+local coordinator = require "dozor.routing.coordinator"
+local errors = require "dozor.runtime.errors"
+local expected_nodes = require "dozor.routing.expected_nodes"
+local home_process = require "dozor.routing.home_process"
+local location = require "dozor.store.location"
+local log = require "dozor.log"
+local paths = require "dozor.runtime.path"
+local process = require "dozor.process"
+local core_request = require "dozor.runtime.request"
+local runtime_settings = require "dozor.runtime.settings"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local WAYS_OUT = "give all nodes one store (postgresql://...), or pin the child with "
+  .. "node_selector = { node = ... }"
+
+--- One step of a child's path: the path so far, and the supervisor of the child that has this path.
+---@alias dozor.durable.Step { path: string, sup: dozor.Pid }
+
+local last_at_home -- the last supervisor whose children were found to be at home on this node
+local first_config -- the config with which this node has started
+local has_warned = false
+
+--- Returns the step of the supervisor of `step`, or nil if that supervisor is the root.
+---@param step dozor.durable.Step
+---@return dozor.durable.Step?
+local function step_above(step)
+  local path = step.path:match "^(.*)/"
+  if not path:find "/" then return nil end
+
+  local info = process.info(step.sup) or errors.raise("noproc", "the supervisor " .. path .. " has exited")
+  return { path = path, sup = info.supervisor }
+end
+
+local function root_node_of(step)
+  local above = step_above(step)
+  return above and root_node_of(above) or core.node_of(step.sup)
+end
+
+-- ------------------------------------------------------------------------------------------------ pinning --
+
+--- Returns the config's nodes, each with the attributes that the config gives it.
+local function configured_nodes()
+  first_config = first_config or core.unpack(core.unpack(core.configured_start).origin).config
+  local config = (runtime_settings.get "reloaded_config" or { value = first_config }).value
+
+  local nodes = {}
+  for i, node in ipairs(config.nodes) do
+    nodes[i] = { id = node.id, attributes = node.attributes or (config.cluster or {}).attributes }
+  end
+  return nodes
+end
+
+--- Whether the child has a `where` that matches this node in the config, and no other node that is listed or
+--- connected. A config that does not list the root's node says nothing about the nodes that are down.
+---@param step dozor.durable.Step
+---@param root_node string
+local function is_only_match(step, root_node)
+  if not util.contains(expected_nodes.listed(), root_node) then return false end
+
+  -- This node's connected entry is left out. Its attributes may come from options, which would say nothing
+  -- about the options of the other nodes.
+  local nodes = configured_nodes()
+  for _, node in ipairs(cluster.nodes()) do
+    if node.id ~= core.node() then table.insert(nodes, { id = node.id, attributes = node.attributes }) end
+  end
+
+  -- A supervisor on a node of 1.0.0 refuses the request.
+  local request = { id = paths.last(step.path), nodes = nodes }
+  local ok, ids = pcall(core_request.call, step.sup, core_request.MATCH_WHERE, request)
+  return ok and #ids == 1 and ids[1] == core.node()
+end
+
+local function pin(step) core_request.call(step.sup, core_request.PIN_CHILD, paths.last(step.path)) end
+
+--- Pins a child to this node, if its selector would always start it here. A child that runs wherever its
+--- supervisor does is pinned only if that supervisor can be pinned too, and so on up to the root. Returns
+--- false if the child could start on another node.
+---@param step dozor.durable.Step
+---@param root_node? string if given, a `where` can pin the child too
+local function pin_by_selector(step, root_node)
+  local pinned_to = core_request.call(step.sup, core_request.PIN_OF, paths.last(step.path))
+  if pinned_to == "none" and not (root_node and is_only_match(step, root_node)) then return false end
+
+  local above = pinned_to == "supervisor" and step_above(step)
+  if above and not pin_by_selector(above, root_node) then return false end
+
+  pin(step)
+  return true
+end
+
+local function pin_with_supervisors(step)
+  pin(step)
+  local above = step_above(step)
+  if above then pin_with_supervisors(above) end
+end
+
+-- ----------------------------------------------------------------------------------------------- the home --
+
+local function ask_root(root_node)
+  if root_node == core.node() then return home_process.ask(root_node, { node = root_node }) end
+
+  -- Another node recognises this one as a user of its file only after this node has opened the file.
+  local opened, err = store.try "store_id"
+  if not opened then error(err, 0) end
+  return home_process.ask(root_node, { node = core.node(), store_id = opened.id })
+end
+
+--- Returns what the root's node says about this node's file. Each run of that node is asked only once, so
+--- that later starts do not depend on it.
+---@return dozor.routing.HomeReply
+local function compare_with_home(root_node)
+  local incarnation = (cluster.node(root_node) or {}).incarnation or 0
+  local setting = ("home %s %.0f"):format(root_node, incarnation)
+
+  return runtime_settings.fixed(setting, function()
+    local ok, result = pcall(ask_root, root_node)
+    if ok then return result end
+
+    -- The failure is not the child's, so this node declines the start, and no restart is counted.
+    error(util.merge({ declined = true }, errors.as_table(result)), 0)
+  end)
+end
+
+local function has_record_here(key) return store.may_exist() and (store.call("read", key) or {}).value end
+
+--- Returns false also if the node is lost. A record here is then the only one that can be used.
+local function has_record_on(node, key)
+  if not node then return false end
+  local function peek() return process.call(coordinator.pid(node), { "peek", key }, "infinity") end
+  local ok, value = pcall(peek)
+  return ok and value
+end
+
+--- Decides about a child that is neither at home nor pinned by its selector. If only this node's file has its
+--- record, the child is pinned here. Version 1.0.0 has left such records, and so does a root's node that is
+--- given the wrong store. Otherwise returns why the child must not start here.
+---
+--- A refusal is logged here, because the supervisor reports nothing if another node takes the child.
+---@return string? refusal
+local function pin_by_record(step, home_node)
+  local home = home_node and "the store of " .. home_node or "the store of its root supervisor's node"
+  local fields = { child = step.path, code = "invalid_spec" }
+
+  if not has_record_here(step.path) then
+    local text = "the child could start on %s without its saved state, because that node does not use %s; %s"
+    local refusal = text:format(core.node(), home, WAYS_OUT)
+    if not has_warned then log.warn(refusal, fields) end -- once, because it applies to any number of children
+    has_warned = true
+    return refusal
+  end
+
+  if has_record_on(home_node, step.path) then
+    local text = "the child has saved state both in the file of %s and in %s, and only the latter is used; %s"
+    local refusal = text:format(core.node(), home, WAYS_OUT)
+    log.warn(refusal, fields)
+    return refusal
+  end
+
+  local text = "a durable child stays on this node, because its saved state is here and not in %s; %s"
+  log.warn(text:format(home, WAYS_OUT), { child = step.path })
+  pin_with_supervisors(step)
+end
+
+--- Decides whether the starting durable process may run on this node, and pins it if it must stay here. May
+--- wait for other nodes and for the store.
+---@param path string the process's path
+---@return string? refusal why it must not run here
+function M.admit(path)
+  if not core.is_clustered() or location.url() or core.simulated and store.shared() then return nil end
+  local sup = core.own_info().supervisor
+  if sup == last_at_home then return nil end
+  local step = { path = path, sup = sup }
+
+  -- No other node can use the file of a `dozor run` node, or a store in memory.
+  if not store.shared() then
+    if pin_by_selector(step) then return nil end
+    local text = "the child could start on %s without its saved state. Configure a shared store "
+      .. "(postgresql://...), or pin the child with node_selector = { node = ... }"
+    return text:format(core.node())
+  end
+
+  local root_node = root_node_of(step)
+  local reply = compare_with_home(root_node)
+  if reply.is_home then last_at_home = sup end
+  if reply.is_home or pin_by_selector(step, root_node) then return nil end
+  return pin_by_record(step, reply.home_node)
+end
+
+return M

@@ -1,0 +1,144 @@
+--- home_process.lua - the process that knows where the children of this node's root supervisors have their
+--- records. That store is their *home*, and durable/home.lua keeps a child from starting anywhere else.
+---
+--- The home is normally this node's own store. But nodes on PostgreSQL start any child without asking. If a
+--- peer uses PostgreSQL and this node does not, as when one machine lacks DOZOR_STORE, the home is therefore
+--- the peer's database. The process asks each peer when it connects, because a lost peer cannot be asked.
+
+local core = require "dozor.core"
+local cluster = require "dozor.cluster"
+local descriptors = require "dozor.runtime.descriptors"
+local errors = require "dozor.runtime.errors"
+local events = require "dozor.events"
+local location = require "dozor.store.location"
+local log = require "dozor.log"
+local process = require "dozor.process"
+local spawn = require "dozor.runtime.spawn"
+local tasks = require "dozor.runtime.tasks"
+local store = require "dozor.store.client"
+local users = require "dozor.store.sqlite.users"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local NAME = "$home"
+local FIRST_REPLIES_MS = 1000 -- a frozen peer delays the first comparison by at most this time
+
+---@class dozor.routing.HomeQuestion
+---@field node string a node that has opened the SQLite file of `dozor up`
+---@field store_id? string that file's id; absent if the node asks itself
+
+---@class dozor.routing.HomeReply
+---@field is_home boolean
+---@field home_node? string otherwise, a node that can read the home's records; absent if there are none
+
+local postgres_peers = {} -- the set of the nodes that used PostgreSQL when they last connected
+local adopted_store_id -- the home, if this node has no store that other nodes could share
+
+-- -------------------------------------------------------------------------------------------------- peers --
+
+local function uses_postgres(node)
+  local reporter = spawn.hidden("@uses_postgres", nil, { node = node, timeout_ms = "infinity" })
+  return process.call(reporter --[[@as dozor.Pid]], nil, "infinity")
+end
+
+--- The body of the process "@uses_postgres", which replies to one call.
+function M.report_postgres()
+  local call = process.receive(10000)
+  if call then process.reply(call.from, location.url() ~= nil) end
+end
+
+local function has_file() return location.shared_file() ~= nil and store.may_exist() end
+
+--- Notes whether a peer uses PostgreSQL. Notes nothing if the peer is lost meanwhile, or runs 1.0.0.
+local function examine(node)
+  local ok, is_postgres = pcall(uses_postgres, node)
+  if not ok then return end
+  postgres_peers[node] = is_postgres or nil
+
+  if is_postgres and has_file() then
+    local text = "a peer uses PostgreSQL, but this node has an SQLite store; give all nodes the same store"
+    log.warn(text, { peer_node = node })
+  end
+end
+
+local function watch_peers()
+  events.on_event(function(event) tasks.start(examine, event.node_id) end, { types = { "node_up" } })
+
+  local connected = {}
+  for _, node in ipairs(cluster.nodes()) do
+    if node.id ~= core.node() then table.insert(connected, node.id) end
+  end
+  tasks.each(connected, examine, nil, FIRST_REPLIES_MS)
+end
+
+-- ---------------------------------------------------------------------------------------------- comparing --
+
+--- Whether another node has opened this node's file. Only the list of the file's users proves that. Two
+--- containers can have different files at one path, and the copies of a project have the same store id.
+local function uses_own_file(node)
+  local is_user, err = users.includes(location.settings().path, node)
+  descriptors.check(err)
+  if err then errors.raise("io", err) end
+  return is_user
+end
+
+--- Decides whether the asking node's file is the home. Creates no file.
+---@param question dozor.routing.HomeQuestion
+---@return dozor.routing.HomeReply
+local function compare(question)
+  local postgres_node = location.url() and core.node() or util.sorted_keys(postgres_peers)[1]
+  if postgres_node then return { is_home = false, home_node = postgres_node } end
+
+  -- A node of `dozor run` shares its file with no other node. Its children may still run on servers that
+  -- share one, so the first file that it is asked about becomes the home.
+  if not location.shared_file() then
+    adopted_store_id = adopted_store_id or question.store_id
+    return { is_home = question.store_id == adopted_store_id }
+  end
+
+  local is_home = question.node == core.node() or uses_own_file(question.node)
+  return { is_home = is_home, home_node = not is_home and has_file() and core.node() or nil }
+end
+
+--- The body of the process "@home".
+function M.run()
+  if not location.url() then watch_peers() end
+
+  while true do
+    local call = process.receive()
+    local ok, result = pcall(compare, call.message)
+    if ok then
+      process.reply(call.from, result)
+    else
+      core.reply_error(call.from, errors.as_table(result))
+    end
+  end
+end
+
+-- ------------------------------------------------------------------------------------ for other processes --
+
+local function pid_on(node)
+  local options = { name = NAME, node = node, rank = "service", timeout_ms = "infinity" }
+  return spawn.unless_running("@home", nil, options)
+end
+
+--- Begins to watch the peers' stores, unless this node uses PostgreSQL. Call it before a named root starts.
+function M.watch()
+  if not location.url() and not core.simulated and not core.whereis_dest(NAME) then pid_on(core.node()) end
+end
+
+--- Asks the node of a root supervisor whether this node's file is the home of its children, and waits for
+--- the reply. Raises like `dozor.call`. A node of 1.0.0 cannot tell, and is trusted.
+---@param root_node string
+---@param question dozor.routing.HomeQuestion
+---@return dozor.routing.HomeReply
+function M.ask(root_node, question)
+  local ok, result = pcall(pid_on, root_node)
+  if ok then return process.call(result, question, "infinity") end
+
+  if result.code ~= "behavior_not_found" then error(result, 0) end
+  return { is_home = true }
+end
+
+return M

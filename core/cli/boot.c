@@ -71,7 +71,17 @@ static void write_paths(struct build *b, const char *path)
     build_kstring(b, "absolute_path", is_relative ? absolute : path);
 }
 
-static void write_start(struct build *b, const struct up_settings *up, size_t node, const struct buf *origin)
+static void write_outsider(struct build *b, const struct boot_outsider *outsider)
+{
+    build_key(b, "outsider");
+    build_map(b, 3);
+    build_kstring(b, "cause", outsider->cause);
+    build_kbool(b, "is_listed", outsider->is_listed);
+    build_kbool(b, "is_store_accidental", outsider->is_store_accidental);
+}
+
+static void write_start(struct build *b, const struct up_settings *up, size_t node, const struct buf *origin,
+                        const struct boot_outsider *outsider)
 {
     build_key(b, "start");
     size_t map = build_open_map(b);
@@ -87,10 +97,13 @@ static void write_start(struct build *b, const struct up_settings *up, size_t no
         build_key(b, "origin");
         build_string(b, (const char *)origin->data, origin->len);
     }
+    if (outsider && *outsider->cause)
+        write_outsider(b, outsider);
     build_close_map(b, map);
 }
 
-int boot_write(struct buf *out, const struct up_settings *up, size_t node, const struct buf *origin)
+int boot_write(struct buf *out, const struct up_settings *up, size_t node, const struct buf *origin,
+               const struct boot_outsider *outsider)
 {
     struct build b;
     struct buf cluster;
@@ -101,7 +114,7 @@ int boot_write(struct buf *out, const struct up_settings *up, size_t node, const
         build_map(&b, 3);
         build_kraw(&b, "cluster", cluster.data, cluster.len);
         write_nodes(&b, up);
-        write_start(&b, up, node, origin);
+        write_start(&b, up, node, origin, outsider);
         err = build_done(&b);
     }
     buf_fini(&cluster);

@@ -7,14 +7,17 @@
  * `start` is for lua/dozor/routing/start_order.lua: { path = the config's file as the user has named it,
  * absolute_path, index = the node's position in `nodes`, and the lists shared_supervisors, supervisors (empty
  * except on the first node), own_supervisors }. Outside a simulation it also has `origin`, a string that
- * encodes what a reload needs to evaluate the config again (node_config.h). */
+ * encodes what a reload needs to evaluate the config again (node_config.h). If the node has a boot_outsider,
+ * `outsider` contains its fields, for lua/dozor/cluster/outsiders.lua. */
 #ifndef CLI_BOOT_H
 #define CLI_BOOT_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"
 #include "host/config.h"
+#include "proc/pid.h"
 
 struct dz_host;
 struct vm_shared;
@@ -29,12 +32,20 @@ struct boot {
     size_t start_len;
 };
 
+/* A node that this one looks for, and that cannot use its local store. */
+struct boot_outsider {
+    char cause[NODE_ID_MAX + 64]; /* why this node looks for it; empty if there is no such node */
+    bool is_listed;               /* the config lists it on another machine */
+    bool is_store_accidental;     /* the user has named no store, and the default file does not exist yet */
+};
+
 /* Reads the message from a buffer that boot_write filled, and takes ownership of the buffer's memory. */
 int boot_take(struct boot *boot, struct buf *bytes);
 void boot_fini(struct boot *boot);
-/* Encodes the boot message for one node. Unless the config has `seeds`, all nodes are seeds. `origin`
- * may be NULL. */
-int boot_write(struct buf *out, const struct up_settings *up, size_t node, const struct buf *origin);
+/* Encodes the boot message for one node. Unless the config has `seeds`, all nodes are seeds. `origin` and
+ * `outsider` may be NULL. */
+int boot_write(struct buf *out, const struct up_settings *up, size_t node, const struct buf *origin,
+               const struct boot_outsider *outsider);
 /* Makes the nodes and the supervisors known to a host that has not started. `boot` must outlive it. */
 void boot_share(const struct boot *boot, struct vm_shared *shared);
 /* For a node without a script: spawns a process that opens the store and starts the config's supervisors, as

@@ -248,15 +248,81 @@ int node_config_check_addresses(const struct run_settings *s, const struct up_se
                            &s->host.settings);
 }
 
-/* Nodes with separate stores would each run their own copy of every shared child. */
-static int check_store_is_reachable(const struct start *s, const char *store)
+/* --- the store --- */
+
+/* Returns the id of a listed node that is on another machine, or NULL. */
+static const char *find_remote_node(const struct start *s)
+{
+    for (size_t i = 0; i < s->up->node_count && !s->is_launched; i++) {
+        const char *id = s->up->nodes[i].id;
+        if (!is_same_machine(s->node->id, id) && !cli_is_on_this_machine(id))
+            return id;
+    }
+    return NULL;
+}
+
+static bool is_listed(const struct up_settings *up, const char *id)
+{
+    for (size_t i = 0; i < up->node_count; i++)
+        if (strcmp(up->nodes[i].id, id) == 0)
+            return true;
+    return false;
+}
+
+static const char *find_unlisted_seed(const struct up_settings *up)
+{
+    for (size_t i = 0; i < up->cluster.seeds.count; i++)
+        if (!is_listed(up, up->cluster.seeds.items[i]))
+            return up->cluster.seeds.items[i];
+    return NULL;
+}
+
+/* True if the store is the default file, and that file would have to be created. */
+static bool is_store_accidental(const struct start *s, const char *store)
+{
+    char file[STORE_MAX + sizeof ".db"];
+    struct host_settings given;
+    node_config_host(&given, s->up, s->node);
+    node_config_override(&given, s->options);
+    if (*given.store)
+        return false;
+
+    snprintf(file, sizeof file, "%s.db", store + strlen(SHARED_FILE));
+    return access(file, F_OK) != 0;
+}
+
+/* A node that the config does not list is an outsider even on this machine; see check_store_is_free. */
+static struct boot_outsider find_outsider(const struct start *s, const struct host_settings *host)
+{
+    struct boot_outsider found = {0};
+    if (strstr(host->store, "://"))
+        return found;
+
+    const char *remote = find_remote_node(s), *seed = find_unlisted_seed(s->up);
+    if (remote)
+        snprintf(found.cause, sizeof found.cause, "%s is on another machine", remote);
+    else if (seed)
+        snprintf(found.cause, sizeof found.cause, "the config does not list the seed %s", seed);
+    else if (host->expect_nodes > s->up->node_count)
+        snprintf(found.cause, sizeof found.cause, "expect_nodes counts nodes that the config does not list");
+
+    found.is_listed = remote != NULL;
+    found.is_store_accidental = *found.cause && is_store_accidental(s, host->store);
+    return found;
+}
+
+/* Refuses the config's shared supervisors if an outsider would run its own copy of every shared child. A
+ * listed node is sure to start them. Any other node may save nothing, so it causes a refusal only if the user
+ * has not chosen the store. lua/dozor/cluster/outsiders.lua checks the supervisors that start later. */
+static int check_store_is_reachable(const struct start *s, const char *store,
+                                    const struct boot_outsider *outsider)
 {
     char source[48];
     struct read r;
     uint32_t shared_count = 0;
+    bool is_unsafe = outsider->is_listed || outsider->is_store_accidental;
     read_init(&r, s->up->shared_supervisors.data, s->up->shared_supervisors.len);
-    if (strstr(store, "://") || !s->up->shared_supervisors.data || read_array(&r, &shared_count) ||
-        !shared_count)
+    if (!is_unsafe || !s->up->shared_supervisors.data || read_array(&r, &shared_count) || !shared_count)
         return 0;
 
     /* A mistyped URL is taken as a directory, and what precedes its '@' or follows a '=' may be a password. */
@@ -264,18 +330,14 @@ static int check_store_is_reachable(const struct start *s, const char *store)
     const char *at = strrchr(path, '@'), *shown = at ? at : path;
     int shown_len = (int)strcspn(shown, "=");
 
-    for (size_t i = 0; i < s->up->node_count; i++) {
-        const char *id = s->up->nodes[i].id;
-        if (!is_same_machine(s->node->id, id) && !cli_is_on_this_machine(id))
-            return cli_fail(EXIT_FAILED,
-                            "%s: %s: shared_supervisors need a store that all nodes can reach, but only this "
-                            "machine can see this one ('%s%.*s', %s), and %s is on another machine; set "
-                            "host.store, --store or "
-                            "DOZOR_STORE to a postgresql:// URL",
-                            s->path, source_of(s, "store", source), at ? "..." : "", shown_len, shown,
-                            path == store ? "in memory" : "in a local directory", id);
-    }
-    return 0;
+    return cli_fail(EXIT_FAILED,
+                    "%s: %s: shared_supervisors need a store that all nodes can reach, but only this machine "
+                    "can see this one ('%s%.*s', %s), and %s; set host.store, --store or DOZOR_STORE to a "
+                    "postgresql:// URL%s",
+                    s->path, source_of(s, "store", source), at ? "..." : "", shown_len, shown,
+                    path == store ? "in memory" : "in a local directory", outsider->cause,
+                    outsider->is_listed ? ""
+                                        : ", or pass --store dozor-state if the other nodes save nothing");
 }
 
 /* A node that the config does not list belongs to another launch, which this one would join through the store. */
@@ -307,6 +369,11 @@ int node_config_check_launch(const char *path, struct up_settings *up, const str
         struct host_settings host;
         code = make_host_settings(&start, &host);
         code = code ? code : check_addresses(&start, &host);
+        if (code)
+            break;
+
+        struct boot_outsider outsider = find_outsider(&start, &host);
+        code = check_store_is_reachable(&start, host.store, &outsider);
         if (!code && strcmp(host.store, checked) != 0)
             code = check_store_is_free(&start, strcpy(checked, host.store));
     }
@@ -451,8 +518,12 @@ static int apply(struct run_settings *s, const char *path, struct up_settings *u
     err = err ? err : add_paths(s, up, node);
     int code = err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : make_host_settings(&start, host);
     code = code ? code : node_config_check(path, up, node, SECRET_REQUIRED);
+    if (code)
+        return code;
+
+    struct boot_outsider outsider = find_outsider(&start, host);
     if (!start.is_launched) { /* otherwise the launcher has checked the store */
-        code = code ? code : check_store_is_reachable(&start, host->store);
+        code = check_store_is_reachable(&start, host->store, &outsider);
         code = code ? code : check_store_is_free(&start, host->store);
     }
     if (code)
@@ -462,7 +533,7 @@ static int apply(struct run_settings *s, const char *path, struct up_settings *u
     if (!start.is_launched && !host->expect_nodes && up->node_count > 1)
         host->expect_nodes = up->node_count;
 
-    err = boot_write(&s->boot, up, number_of(&start) - 1, origin);
+    err = boot_write(&s->boot, up, number_of(&start) - 1, origin, &outsider);
     return err ? cli_fail(EXIT_FAILED, "%s", err_text(err)) : 0;
 }
 

@@ -432,7 +432,7 @@ static int make_boot(struct sim_node *n)
         up.cluster.attributes = n->run->attributes[n->index];
 
     buf_init(&bytes);
-    int err = boot_write(&bytes, &up, (size_t)n->index, NULL);
+    int err = boot_write(&bytes, &up, (size_t)n->index, NULL, NULL);
     err = err ? err : boot_take(&n->boot, &bytes);
     buf_fini(&bytes);
     return err;

@@ -12,7 +12,7 @@ local tokens_of = require "tokens"
 --- lua/dozor that is not listed belongs to "api".
 local LAYERS = {
   { name = "runtime", "runtime/", "check" },
-  { name = "process", "process", "cluster", "crypto", "events", "global", "groups", "json", "log", "uv", "groups/" },
+  { name = "process", "process", "cluster", "crypto", "events", "global", "groups", "json", "log", "uv", "cluster/", "groups/" },
   { name = "planned", "planned/" },
   { name = "store/common", "store/common/" },
   { name = "store/sqlite", "store/sqlite/" },

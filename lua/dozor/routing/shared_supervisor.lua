@@ -10,7 +10,9 @@ local coordinator = require "dozor.routing.coordinator"
 local core_request = require "dozor.runtime.request"
 local errors = require "dozor.runtime.errors"
 local expected_nodes = require "dozor.routing.expected_nodes"
+local location = require "dozor.store.location"
 local log = require "dozor.log"
+local outsiders = require "dozor.cluster.outsiders"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local specs = require "dozor.runtime.spec"
@@ -255,6 +257,10 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
       .. "(--store postgresql://...), or the SQLite file of dozor up. A directory under dozor run, and "
       .. "the memory store, are never shared. Without a shared store, use supervisor.start"
     invalid("store", text)
+  end
+  if location.shared_file() and not core.simulated then
+    local is_configured = (start_deadline or waits_until) ~= nil -- the node's start or a reload adds it
+    outsiders.note_shared_supervisor(is_configured)
   end
   specs.each_child(given, check_child)
 

@@ -35,7 +35,7 @@ static void told(size_t index, struct boot *boot, char *cluster, size_t size)
 {
     struct buf bytes;
     buf_init(&bytes);
-    assert_int_equal(boot_write(&bytes, &up, index, NULL), 0);
+    assert_int_equal(boot_write(&bytes, &up, index, NULL, NULL), 0);
     assert_int_equal(read_bytes(boot, bytes.data, bytes.len), 0);
     term_print(boot->cluster, boot->cluster_len, cluster, size);
     buf_fini(&bytes);

@@ -8,6 +8,7 @@ local core = require "dozor.core"
 local dozor = require "dozor"
 local errors = require "dozor.runtime.errors"
 local io = require "dozor.runtime.io"
+local outsiders = require "dozor.cluster.outsiders"
 local util = require "dozor.runtime.util"
 
 local check = dozor.check
@@ -78,6 +79,7 @@ function M.init(options)
     local message = "this host is not in a cluster; give it a node id, or call dozor.cluster.start first"
     error({ code = "invalid_config", message = message }, 0)
   end
+  outsiders.note_search(outsiders.DISCOVERY)
 
   local every_ms = options.every_ms or DEFAULT_EVERY_MS
   return { resolver = dozor.spawn(keep_discovering, { options.name, every_ms }, { link = true }) }

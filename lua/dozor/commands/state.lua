@@ -13,6 +13,7 @@ local serve = require "dozor.control.serve"
 local show = require("dozor.runtime.printer").show
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
 local uv = require "dozor.uv"
 local workflow_records = require "dozor.inspect.workflow_records"
 
@@ -360,6 +361,19 @@ local function check_backup_node(client)
   serve.refuse(problem, text.short(core.node()), table.concat(others, ", "))
 end
 
+--- Returns the sorted names of the other nodes that report `stores_differ`, or that such a report names.
+local function nodes_with_differing_stores()
+  local names = {}
+  for _, reply in ipairs((nodes.query "node")) do
+    for _, other in ipairs((reply.value.lease or {}).other_stores or {}) do
+      names[text.short(reply.node)], names[text.short(other)] = true, true
+    end
+  end
+
+  names[text.short(core.node())] = nil
+  return util.sorted_keys(names)
+end
+
 function actions.backup(client, file)
   local is_one_of_many = core.is_clustered() and not store.shared()
   if is_one_of_many then check_backup_node(client) end
@@ -382,6 +396,13 @@ function actions.backup(client, file)
 
   local whose = is_one_of_many and (" (the store of %s)"):format(text.short(core.node())) or ""
   client.out("saved to %s%s\n", file, whose)
+
+  local others = core.is_clustered() and store.shared() and nodes_with_differing_stores() or {}
+  if not others[1] then return end
+  local problem = "dozor: the backup is incomplete: it has only the store of %s, which is not that of all of "
+    .. "%s; back up on each machine, and then give all nodes one PostgreSQL database\n"
+  client.err(problem, text.short(core.node()), table.concat(others, ", "))
+  return 1
 end
 
 ---@param client dozor.control.Client

@@ -27,6 +27,7 @@ local clock = require "dozor.store.clock"
 local cluster = require "dozor.cluster"
 local errors = require "dozor.runtime.errors"
 local lease_rules = require "dozor.coordinator.lease"
+local location = require "dozor.store.location"
 local log = require "dozor.log"
 local store_operations = require "dozor.store.common.operations"
 local peers = require "dozor.coordinator.peers"
@@ -66,6 +67,8 @@ local NO_RECORDS = "this node cannot reach the records in the store, although ot
 local UNCONNECTED_HOLDER = "not connected to %s, which holds a lease in the same store"
 local COPIED_LEASE = "the lease of %s was copied from another database; stop any replication into this one"
 local OTHER_STORE = "this node and %s use different stores; restart this node with the other node's store"
+local OTHER_FILE = "this node and %s use different stores; only nodes in one folder of one machine can share "
+  .. "an SQLite file, so give all nodes one PostgreSQL database (--store postgresql://...)"
 local OTHER_COPY = "this node and %s use different databases, and one is a copy, such as a restored dump; "
   .. "restart the node whose store is wrong"
 
@@ -266,6 +269,7 @@ local function find_store_conflict()
 
   -- Neither node knows which of two copies is the original, so the operator must choose.
   local text = foreign_peer.store == me.store and OTHER_COPY or OTHER_STORE
+  if location.shared_file() then text = OTHER_FILE end
   return text:format(foreign_peer.node)
 end
 
@@ -866,6 +870,7 @@ end
 ---@field last_valid_at? number Unix ms
 ---@field login_failure? { cause: string, since: number }
 ---@field other_stores? string[] node ids
+---@field is_file? boolean the store is an SQLite file that other nodes can share; absent on 1.0.0
 
 --- Returns the state of the lease, for operators.
 ---@return dozor.coordinator.LeaseStatus
@@ -874,6 +879,7 @@ function M.status()
   status.last_valid_at = last_valid_at
   status.login_failure = login_failure
   status.other_stores = nodes_on_other_stores()
+  status.is_file = location.shared_file() ~= nil
   if obstacle and not me.lease then status.cause = obstacle.text end
   return status
 end

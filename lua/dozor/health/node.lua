@@ -147,6 +147,7 @@ local function check_database(add, node, facts)
 
   if lease.other_stores and lease.other_stores[1] then
     local cause = "does not use the same store as " .. text.line(table.concat(lease.other_stores, ", "), 160)
+    if lease.is_file then cause = cause .. "; nodes on several machines need one PostgreSQL database" end
     add("stores_differ", node, cause, "dozor logs store")
   end
 

@@ -42,6 +42,7 @@ dz_test(integration/storm_postgres LABELS release_only COST 200 PROCESSORS 2 COM
 
 dz_test(integration/state_postgres LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/state_postgres.sh ${dozor})
 dz_test(integration/store_versions_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/store_versions.sh ${dozor})
+dz_test(integration/homes LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/homes.sh ${dozor})
 dz_test(integration/queue_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/queue_postgres.sh ${dozor})
 dz_test(integration/cold_start LABELS release_only COST 50 COMMAND bash ${here}/cold_start.sh ${dozor})
 dz_test(integration/start_order LABELS release_only COST 20 COMMAND bash ${here}/start_order.sh ${dozor})

@@ -197,6 +197,49 @@ a_restore_refuses_an_empty_store_that_is_in_use() {
   restore 0
 }
 
+# guide_step NUMBER prints the commands of that step in the guide to merging.
+guide_step() {
+  awk -v step="**$1. " '/^\*\*[0-9]\. / { is_step = index($0, step) == 1 } /^~~~/ { is_code = !is_code; next } is_step && is_code' \
+    "$old/../../../docs/operate/backups.md"
+}
+run_guide_step() {
+  run "$1" env -C "$work/split" URL="$store" PATH="$(dirname "$(realpath "$dozor")"):$PATH" bash -e -o pipefail -c "$(guide_step "$2")"
+}
+
+# The file b has the fixture, except for two records. The file a has those two, a stale copy of two others, a blank record where b has a
+# workflow, and a message with the same seq as that of b. Its tokens are lower.
+two_files_are_merged_by_the_steps_of_the_guide() {
+  mkdir -p "$work/split/a" "$work/split/b"
+  new_backup "DELETE FROM dozor_record WHERE id NOT IN ('plain', 'later', 'keys', 'paid', 'waiting');
+    UPDATE dozor_record SET token = 1; UPDATE dozor_store SET token = 1;
+    UPDATE dozor_record SET state = '{}' WHERE id = 'paid';
+    UPDATE dozor_record SET size = NULL, header = NULL, state = NULL, history_id = NULL WHERE id = 'waiting';
+    UPDATE dozor_request SET id = CAST('stale' AS BLOB); UPDATE dozor_message SET receiver = CAST('others/a' AS BLOB);"
+  mv "$work/backup.db" "$work/split/a/cluster.db"
+  new_backup "DELETE FROM dozor_record WHERE id IN ('plain', 'later'); UPDATE dozor_record SET state = '{}' WHERE id = 'keys';"
+  mv "$work/backup.db" "$work/split/b/cluster.db"
+  new_database merged
+
+  run_guide_step 0 2
+  run_guide_step 0 3
+  [ "$(awk '$1 == "id" { print $3 }' "$work/split/conflicts.txt" | sort | xargs)" = "keys paid" ] || fail "other conflicts are listed"
+
+  local before
+  before="$(records)"
+  run_guide_step 3 5
+  expect err "duplicate key"
+  [ "$(records)" = "$before" ] || fail "the refused merge has changed the store"
+
+  ask "DELETE FROM dozor_record WHERE id = 'paid'"
+  run_guide_step 0 4
+  run_guide_step 0 5
+  [ "$(ask "SELECT count(*) FROM dozor_record UNION ALL SELECT count(*) FROM dozor_message" | xargs)" = "$RECORDS 2" ] || fail "rows are missing"
+  [ -z "$(ask "SELECT id FROM dozor_request WHERE key = 'boxes/paid' AND id = 'stale'")" ] || fail "a dropped record has left a request id"
+  host 0
+  expect out "everything has survived"
+  ! grep "was behind" "$work/err.log" || fail "a sequence was not raised"
+}
+
 run_tests \
   a_store_of_rc_2_opens_without_a_conversion \
   an_older_format_is_refused_and_left_unchanged \
@@ -209,5 +252,6 @@ if [ -n "${POSTGRES:-}" ]; then
     a_backup_of_sqlite_is_restored_with_everything_but_only_once \
     a_restore_that_fails_halfway_leaves_no_store \
     a_restore_refuses_an_empty_store_that_is_in_use \
-    a_dump_of_a_database_is_restored_with_everything
+    a_dump_of_a_database_is_restored_with_everything \
+    two_files_are_merged_by_the_steps_of_the_guide
 fi

@@ -28,18 +28,18 @@ local function name_of(node_id) return node_id:match "^[^@]+" end
 local function start(host)
   local command = {
     "FACTORY_NET=" .. NET,
-    "DOZOR_SECRET_FILE=" .. folder .. "/secret",
+    "DOZOR_SECRET_FILE=/tmp/secret",
     ("DOZOR_STORE=postgresql://dozor@%s/postgres"):format(db.machine.ip),
     DOZOR,
     "up",
     "--node",
     host.name,
-    host.home .. "/factory/cluster.lua",
+    "cluster.lua",
   }
-  host:start(command, "XDG_RUNTIME_DIR=" .. host.home)
+  host:start(command)
 end
 
---- Gives each host a copy of the project, and a directory for its control socket that the others do not use.
+--- Gives each host a disk with its own copy of the project.
 local function set_up()
   shell("cd %s && chmod 755 . && umask 077 && openssl rand -hex 32 >secret", folder)
   shell("cp -r %s/examples/factory %s", ROOT, folder)
@@ -51,8 +51,7 @@ local function set_up()
 
   for n, name in ipairs(NAMES) do
     local host = machine.new(name, folder, NET .. "." .. n)
-    host.home = folder .. "/" .. name
-    shell("mkdir -m 700 %s && cp -r %s/factory %s", host.home, folder, host.home)
+    host:add_disk(folder, folder .. "/factory")
     hosts[name] = host
     table.insert(machines, host)
   end
@@ -87,7 +86,7 @@ local PLUGS = {
 -- ----------------------------------------------------------------------------------------------- queries --
 
 --- Runs a command of dozor on a host, and returns its output. Raises if it fails.
-local function run(host, words) return shell("XDG_RUNTIME_DIR=%s %s %s", host.home, DOZOR, words) end
+local function run(host, words) return host:run(DOZOR .. " " .. words) end
 
 --- Returns the value of a Lua expression on a host's node, or nil if that fails, as it may during a failover.
 local function evaluate(host, expression)

@@ -1,5 +1,6 @@
 --- machine.lua - a machine is a network namespace with one interface. The test's own namespace routes between
 --- machines, and cuts a path by dropping its packets silently. Clients can always reach every machine.
+--- A machine that runs dozor also has a disk, so that it sees no file of the test or of another machine.
 
 local dozor = require "dozor"
 local wait = require "support.wait"
@@ -9,6 +10,7 @@ local M = {}
 M.__index = M
 
 local WAIT_MS = 40000
+local ON_MACHINE = arg[0]:match "^(.*)/" .. "/support/on_machine.sh"
 
 --- Waits until `condition` returns a true value, and returns that value. Raises after the timeout.
 ---@param timeout_ms? number default WAIT_MS
@@ -54,10 +56,24 @@ function M.new(name, folder, ip)
   return setmetatable({ name = name, namespace = namespace, ip = ip, log = log }, M)
 end
 
+--- Gives the machine its own host name, /tmp, working directory and runtime directory; see support/on_machine.sh.
+---@param folder string the directory for the disk; its file `secret` is copied to the machine's /tmp/secret
+---@param project string the directory that is copied to the machine's working directory
+function M:add_disk(folder, project)
+  self.disk = ("%s/disks/%s"):format(folder, self.name)
+  M.shell("mkdir -p %s && cp -p %s/secret %s && cp -r %s %s/project", self.disk, folder, self.disk, project, self.disk)
+end
+
+--- Runs a program on a machine with a disk, and returns its output. Raises if it fails.
+---@param line string the program and its arguments, as for a shell
+function M:run(line) return M.shell("ip netns exec %s %s %s %s", self.namespace, ON_MACHINE, self.disk, line) end
+
 --- Starts the machine's program. `exit_code` is set when it has ended.
 ---@param command string[]
-function M:start(command, environment)
-  local args = { "netns", "exec", self.namespace, "env", environment or "LC_ALL=C", unpack(command) }
+function M:start(command)
+  local args = { "netns", "exec", self.namespace, "env", "LC_ALL=C", unpack(command) }
+  if self.disk then args = { "netns", "exec", self.namespace, ON_MACHINE, self.disk, "env", unpack(command) } end
+
   local log, process = assert(uv.fs_open(self.log, "a", 420)), nil
   self.exit_code = nil
   process, self.pid = assert(uv.spawn("ip", { args = args, stdio = { nil, log, log } }, function(code, signal)

@@ -77,11 +77,13 @@ local function check_restart(w, via, path)
   end)
 end
 
---- Changes the config's specs, their children's code and the accounts' code, and reloads all of it.
+--- Changes the config's specs, their children's code and the accounts' code, on every machine, and reloads all of it.
 local function check_reload(w, via)
   w.edition = (w.edition or 0) + 1
-  machine.shell("cd %s && sed -i -E 's/(_EDITION = )[0-9]+/\\1%d/' cluster.lua behaviors/member.lua", w.project, w.edition)
-  machine.shell("echo '-- edition %d' >>%s/behaviors/account.lua", w.edition, w.project)
+  for _, node in ipairs(w.nodes) do
+    node:run(("sed -i -E 's/(_EDITION = )[0-9]+/\\1%d/' cluster.lua behaviors/member.lua"):format(w.edition))
+    node:run(("sed -i '$a -- edition %d' behaviors/account.lua"):format(w.edition))
+  end
   w:command(via.program, via, "reload")
 
   for path, member in pairs(ask_members(w, via)) do

@@ -62,8 +62,12 @@ end
 
 local function id_of(node) return ("%s@%s:7000"):format(node.name, node.ip) end
 
---- Returns the variable that leads to the node's control socket, and to no other.
-local function runtime_variable(self, node) return ("XDG_RUNTIME_DIR=%s/run/%s"):format(self.folder, node.name) end
+--- Returns a new machine with its own copy of the service.
+local function new_node(self, name)
+  local node = machine.new(name, self.folder)
+  node:add_disk(self.folder, SERVICE)
+  return node
+end
 
 --- Starts nodes, and does not wait. They have no seeds, unless a row gives them some or has a config.
 function M:launch(names)
@@ -77,7 +81,7 @@ function M:launch(names)
       "RELEASE=" .. self.release,
       "NODES=" .. table.concat(ids, ","),
       self.program,
-      self.project and "up" or "run",
+      self.row.has_config and "up" or "run",
       "--node",
       id_of(node),
       "--store",
@@ -87,24 +91,23 @@ function M:launch(names)
       "--shutdown-delay-ms", -- time for the load balancer to see /readyz fail
       tostring(self.row.shutdown_delay_ms or 1000),
       "--secret-file",
-      self.folder .. "/secret",
+      "/tmp/secret",
       "--metrics",
       node.ip .. ":9464",
       "--workers",
       "2",
-      self.project and self.project .. "/cluster.lua" or SERVICE .. "/main.lua",
+      self.row.has_config and "cluster.lua" or "main.lua",
     }
     if node.seeds then table.insert(command, 1, "DOZOR_SEEDS=" .. node.seeds) end
-    machine.shell("mkdir -p -m 700 %s/run/%s", self.folder, node.name)
     node.program = self.program
-    node:start(command, runtime_variable(self, node))
+    node:start(command)
   end
 end
 
 --- Runs a command of `program` through a node, and returns its output. Raises if it fails.
 function M:command(program, node, arguments)
   self:note(("%s %s, through %s"):format(program, arguments, node.name))
-  return machine.shell("%s timeout 60 %s %s", runtime_variable(self, node), program, arguments)
+  return node:run(("timeout 60 %s %s"):format(program, arguments))
 end
 
 --- Starts nodes, and waits until they are ready.
@@ -183,7 +186,7 @@ end
 
 --- Adds a node whose store is a physical copy of the database, and returns that copy. The clients do not use the node.
 function M:add_node_on_copy(name)
-  local copy, node = self.db:add_copy("copy", self.folder), machine.new(name, self.folder)
+  local copy, node = self.db:add_copy("copy", self.folder), new_node(self, name)
   node.url, node.outages = URL:format(copy.machine.ip), {}
   self[name] = node
   table.insert(self.machines, copy.machine)
@@ -216,13 +219,9 @@ end
 local function set_up(self)
   local names = self.row.nodes or "abc"
   machine.shell("cd %s && umask 077 && openssl rand -hex 32 >secret", self.folder)
-  if self.row.has_config then
-    self.project = self.folder .. "/service" -- a copy, which the row may edit
-    machine.shell("cp -r %s %s", SERVICE, self.project)
-  end
   start_store(self)
   for name in names:gmatch "%a" do
-    local node = machine.new(name, self.folder)
+    local node = new_node(self, name)
     self[name] = node
     node.outages = { { from = now(), to = math.huge } } -- until it has started
     table.insert(self.nodes, node)
@@ -230,7 +229,7 @@ local function set_up(self)
   end
   self.clients = clients.new(self.nodes)
   names = self.row.first_nodes or names
-  if self.project then
+  if self.row.has_config then
     self:start(names) -- the nodes of a config wait for each other
   else
     for name in names:gmatch "%a" do

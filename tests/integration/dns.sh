@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # dns.sh DOZOR [OLD_DOZOR] - nodes that find each other with `dns_discovery`, through a real dnsmasq. Needs root.
 # The test runs in its own network and mount namespaces, where each node has its own address and all use one port.
+# Each node also has its own files and host name.
 # With OLD_DOZOR, such as 1.0.0, it also finds a node of that release.
 if [ -z "${IN_NAMESPACE:-}" ]; then
   command -v dnsmasq >/dev/null && unshare --net --mount true 2>/dev/null || { echo "skipped: it needs root and dnsmasq"; exit 77; }
@@ -9,7 +10,8 @@ fi
 
 dozor="$1" old_dozor="${2:-}"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
-export XDG_RUNTIME_DIR="$work" DOZOR_SECRET_FILE="$work/secret"
+on_machine="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../support/on_machine.sh")"
+export XDG_RUNTIME_DIR="$work" DOZOR_SECRET_FILE=secret
 (umask 077 && openssl rand -hex 32 >"$work/secret" && openssl rand -hex 32 >"$work/other-secret")
 
 printf 'nameserver 127.0.0.1\noptions timeout:1 attempts:1\n' >"$work/resolv.conf"
@@ -26,7 +28,7 @@ local supervisors = not os.getenv "PASSIVE" and { { children = { discovery } }, 
 local pki = os.getenv "PKI"
 return {
   host = { store = "memory", workers = 1, spin_us = 0 },
-  cluster = { tls = pki and { cert = pki .. ".pem", key = pki .. ".key", ca = pki:gsub("[^/]*$", "ca.pem", 1) } },
+  cluster = { tls = pki and { cert = pki .. ".pem", key = pki .. ".key", ca = "ca.pem" } },
   nodes = { { id = os.getenv "NODE", supervisors = supervisors } },
 }
 LUA
@@ -36,6 +38,7 @@ host_of() { if [ "$family" = 4 ]; then ip_of "$1"; else echo "[$(ip_of "$1")]"; 
 
 declare -A pid_of
 start_dns() {
+  rm -rf "$work/machines" # with the sockets of the previous test's killed nodes
   : >"$work/hosts"
   start dnsmasq dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/shop.test/ --addn-hosts="$work/hosts" \
     --pid-file="$work/dnsmasq.pid" --log-queries --user=root
@@ -49,8 +52,13 @@ publish() { # publish NUMBER...: the name leads to exactly these addresses
   kill -HUP "$dns"
 }
 
+# Copies files of the test to the working directory of a node's machine.
+deploy() { install -D -m 600 -t "$work/machines/$1/project" "${@:2}"; } # deploy NAME FILE...
+
 start_node() { # start_node NAME NUMBER [VARIABLE=VALUE...]
-  start "$1" env "NODE=$1@$(host_of "$2"):4369" "${@:3}" "${PROGRAM:-$dozor}" up --node "$1" "$work/cluster.lua"
+  deploy "$1" "$work"/{cluster.lua,secret,other-secret}
+  start "$1" "$on_machine" "$work/machines/$1" \
+    env "NODE=$1@$(host_of "$2"):4369" "${@:3}" "${PROGRAM:-$dozor}" up --node "$1" cluster.lua
   pid_of[$1]="$started"
 }
 
@@ -61,7 +69,7 @@ stop_node() {
 
 sees() { # sees NAME NAMES: the node is connected to exactly these
   local code='local n = {} for i, node in ipairs(dozor.cluster.nodes()) do n[i] = node.name end table.sort(n) print(table.concat(n, " "))'
-  [ "$(echo "$code" | "${PROGRAM:-$dozor}" shell --node "$1" 2>/dev/null)" = "$2" ]
+  [ "$(echo "$code" | "$on_machine" "$work/machines/$1" "${PROGRAM:-$dozor}" shell --node "$1" 2>/dev/null)" = "$2" ]
 }
 
 form_one_cluster() {
@@ -87,7 +95,8 @@ nodes_form_a_cluster_and_survive_a_rollout_a_loss_and_scaling_to_zero() {
   ! grep -E "dozor-any|wrong_receiver|reason=self" "$work"/[abc].log || fail "a successful probe is logged as a failure"
 
   # Each new node is up before an old one stops.
-  publish 1 2 3 4 && start_node d 4 && form_one_cluster a b c d && run 0 "$dozor" drain a --node a && stop_node a
+  publish 1 2 3 4 && start_node d 4 && form_one_cluster a b c d &&
+    run 0 "$on_machine" "$work/machines/a" "$dozor" drain a --node a && stop_node a
   publish 2 3 4 5 && start_node e 5 && form_one_cluster b c d e && stop_node b
   publish 3 4 5 1 && start_node f 1 && form_one_cluster c d e f && stop_node c # f has a's address
   publish 1 4 5
@@ -131,7 +140,7 @@ dozor.sleep "infinity"
 LUA
   start_three
   start web env -u DOZOR_SECRET_FILE "$dozor" run "$work/web.lua" "$(ip_of 4)"
-  start_node x 5 "DOZOR_SECRET_FILE=$work/other-secret" PASSIVE=1
+  start_node x 5 DOZOR_SECRET_FILE=other-secret PASSIVE=1
   wait_until says web serving && form_one_cluster x || fail "the strangers do not start"
 
   publish 1 2 3 4 5 6 # nothing listens at the last
@@ -146,7 +155,7 @@ LUA
 
   form_one_cluster a b c
   form_one_cluster x
-  run 0 "$dozor" status --node a
+  run 0 "$on_machine" "$work/machines/a" "$dozor" status --node a
 }
 
 issue() { # issue NAME NODE_NAME: a certificate that is valid only for nodes of that name
@@ -159,10 +168,11 @@ a_certificate_must_be_valid_for_the_id_that_was_found() {
     -keyout "$work/ca.key" -out "$work/ca.pem" 2>"$work/openssl.log" && issue a a && issue b b && issue c other || fail "no certificates"
   unset DOZOR_SECRET_FILE
   start_dns
+  for name in a b c; do deploy "$name" "$work"/{ca.pem,"$name".pem,"$name".key}; done
   publish 1 2 3
-  start_node a 1 "PKI=$work/a"
-  start_node b 2 "PKI=$work/b"
-  start_node c 3 "PKI=$work/c" PASSIVE=1
+  start_node a 1 PKI=a
+  start_node b 2 PKI=b
+  start_node c 3 PKI=c PASSIVE=1
 
   wait_until says a "the certificate is not valid for c@" || fail "the impostor is not refused"
   form_one_cluster a b
@@ -185,7 +195,7 @@ a_supervisor_that_loses_its_name_when_nodes_meet_says_so() {
   start_dns
   start_node a 1 NAMED=shop
   start_node b 2 NAMED=shop
-  runs_shop() { [[ "$("$dozor" tree --node "$1" 2>/dev/null)" == *shop* ]]; }
+  runs_shop() { [[ "$("$on_machine" "$work/machines/$1" "$dozor" tree --node "$1" 2>/dev/null)" == *shop* ]]; }
   wait_until runs_shop a && wait_until runs_shop b || fail "the supervisors do not start"
 
   publish 1 2

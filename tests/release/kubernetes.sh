@@ -113,6 +113,7 @@ as_container() { # as_container POD ARGUMENT...: becomes dozor, with the pod's u
 
 enter_container() { # enter_container POD: runs as process 1 of the pod's namespaces
   local target volume mode arguments mounts name value
+  hostname "$1" || exit 1
   mapfile -t arguments < <(spec "$1" '.containers[0].args[]')
   while IFS='=' read -r name value; do arguments=("${arguments[@]//"\$($name)"/"$value"}"); done <"pods/$1/environment"
   mounts="$(spec "$1" '.containers[0].volumeMounts[] | [.mountPath, .name, if .readOnly then "ro" else "rw" end] | @tsv')"
@@ -131,7 +132,7 @@ export work
 start_container() { # start_container POD
   rm -f "pods/$1/exit_code"
   {
-    unshare --pid --mount --mount-proc --fork nsenter --net="/run/netns/$1" bash -c 'enter_container "$1"' - "$1" &
+    unshare --pid --mount --uts --mount-proc --fork nsenter --net="/run/netns/$1" bash -c 'enter_container "$1"' - "$1" &
     echo $! >"pods/$1/parent"
     wait $!
     echo $? >"pods/$1/exit_code"
@@ -217,7 +218,7 @@ is_one_cluster() { # as `kubectl exec POD -- dozor status` would report it, for 
   local pod
   has_three_pods || return 1
   for pod in $(pod_names); do
-    nsenter --target "$(process_of "$pod")" --mount --net --pid --wdns="$work" \
+    nsenter --target "$(process_of "$pod")" --mount --net --pid --uts --wdns="$work" \
       bash -c 'as_container "$1" status' - "$pod" >status.log 2>&1 && says status "3 nodes" || return 1
   done
 }

@@ -89,7 +89,8 @@ local function with_a_secret(w, seconds)
   rounds(w, seconds, { secret = ("a secret of this test only "):rep(2) }, function() end)
 end
 
---- Creates certificates with a new CA each time. This is the strictest renewal: a node that does not reload the files is isolated.
+--- Creates certificates with a new CA each time, and copies them to every machine. This is the strictest renewal:
+--- a node that does not reload the files is isolated.
 local function certificates(w)
   w.files = w.files or {}
   for _, name in ipairs { "node.crt", "node.key", "node.csr", "ca.crt", "ca.key", "ca.srl", "openssl.log" } do
@@ -100,6 +101,10 @@ local function certificates(w)
     "%s -subj /CN=node -keyout node.key -out node.csr && " ..
     "openssl x509 -req -in node.csr -CA ca.crt -CAkey ca.key -CAcreateserial -days 30 -out node.crt) >openssl.log 2>&1")
     :format(w.dir, request, request)
+  for _, name in ipairs(NAMES) do
+    command = ("%s && mkdir -p %s && cp node.crt node.key ca.crt %s"):format(command, w:disk(name), w:disk(name))
+  end
+
   return function()
     local code
     local handle
@@ -115,7 +120,7 @@ end
 local function with_certificates(w, seconds)
   local renew = certificates(w)
   renew()
-  local tls = { cert = w.dir .. "/node.crt", key = w.dir .. "/node.key", ca = w.dir .. "/ca.crt" }
+  local tls = { cert = "/tmp/node.crt", key = "/tmp/node.key", ca = "/tmp/ca.crt" }
   rounds(w, seconds, { tls = tls }, renew)
 end
 

@@ -17,7 +17,7 @@ local FAST = { heartbeat_interval_ms = 50, suspect_after_ms = 200, down_after_ms
 --- With a proxy, all traffic passes through the test's own process, which may be busy.
 local PROXIED = { suspect_after_ms = 500, down_after_ms = 1800 }
 
-local here = arg[0]:match("^(.*)/[^/]*$") or "."
+local here = assert(uv.fs_realpath(arg[0]:match("^(.*)/[^/]*$") or "."))
 local program = uv.exepath()
 
 -- ---------------------------------------------------------------------------------------------------------- checks --
@@ -84,12 +84,18 @@ function World:port()
   return ports.free()
 end
 
+--- Returns the directory that a node on a `network` sees as /tmp.
+function World:disk(name)
+  return ("%s/disks/%s"):format(self.dir, name)
+end
+
 --- Defines a node without starting it. `opts` may contain any setting of cluster.start. `proxied = true` puts a proxy in front of
 --- the node, and `network` assigns it the next namespace of that network (harness/network.lua).
 function World:node(name, opts)
   opts = opts or {}
   local node = setmetatable({ world = self, name = name, port = opts.port or self:port(), waiting = {}, next_id = 0 }, Node)
   node.place = opts.network and #self.nodes + 1
+  node.disk = opts.network and self:disk(name)
   local host = opts.network and opts.network:address(node.place) or "127.0.0.1"
   node.id = ("%s@%s:%d"):format(name, host, node.port)
   node.opts = opts
@@ -235,6 +241,14 @@ function World:finish()
   end
 end
 
+local function remove_tree(path)
+  local entries = uv.fs_scandir(path)
+  for name, kind in function() if entries then return uv.fs_scandir_next(entries) end end do
+    if kind == "directory" then remove_tree(path .. "/" .. name) else os.remove(path .. "/" .. name) end
+  end
+  uv.fs_rmdir(path)
+end
+
 function World:kill_all()
   for _, node in ipairs(self.nodes) do
     if node.os_pid and not node.exit then
@@ -255,6 +269,7 @@ function World:kill_all()
   local sockets = uv.fs_scandir(self.dir .. "/dozor")
   for name in function() return sockets and uv.fs_scandir_next(sockets) end do os.remove(self.dir .. "/dozor/" .. name) end
   uv.fs_rmdir(self.dir .. "/dozor")
+  remove_tree(self.dir .. "/disks")
   uv.fs_rmdir(self.dir)
 end
 
@@ -290,6 +305,14 @@ local function read_answers(node, channel)
   end)
 end
 
+--- Returns the arguments of nsenter that run the program in the node's network namespace, with its own files and host name.
+--- The node shares only the tests' code and the ledger. Each wrapper execs the next, so the pid stays the same.
+local function on_own_machine(node, args)
+  assert(io.open(node.world.ledger_path, "a")):close()
+  return { "--net=" .. node.opts.network.places[node.place], here .. "/support/on_machine.sh", "--share", here:match "^(.*)/",
+           "--share", node.world.ledger_path, node.disk, program, unpack(args) }
+end
+
 --- Starts the OS process. Unless `joins` is false, also waits until the node has joined.
 function Node:start(joins)
   self.runs = (self.runs or 0) + 1
@@ -307,11 +330,7 @@ function Node:start(joins)
                 "TSAN_OPTIONS=" .. (os.getenv "TSAN_OPTIONS" or ""),
                 "DOZOR_TEST_TIME_SCALE=" .. (os.getenv "DOZOR_TEST_TIME_SCALE" or "") }
   local command = program
-  if self.place then -- nsenter execs the node, so the pid stays the same
-    command = "nsenter"
-    table.insert(args, 1, program)
-    table.insert(args, 1, "--net=" .. self.opts.network.places[self.place])
-  end
+  if self.place then command, args = "nsenter", on_own_machine(self, args) end
   local handle, pid = uv.spawn(command, { args = args, env = env, stdio = { nil, log, log, channel } }, function(code, signal)
     self.exit = { code = code, signal = signal }
     self.died_at = dozor.now()

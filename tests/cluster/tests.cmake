@@ -1,4 +1,5 @@
 dz_test(cluster/history LABELS first_tier COMMAND ${dozor} test ${CMAKE_CURRENT_LIST_DIR}/history_test.lua)
+dz_test(cluster/stores LABELS release_only COST 30 COMMAND ${CMAKE_CURRENT_LIST_DIR}/stores.sh ${dozor} --short)
 if(NOT DOZOR_SANITIZE AND NOT DOZOR_COVERAGE)
   dz_test(cluster/short COST 200 PROCESSORS 2 COMMAND ${CMAKE_CURRENT_LIST_DIR}/run --program ${dozor} --short)
   dz_test(cluster/factory COST 100 COMMAND ${CMAKE_CURRENT_LIST_DIR}/run --program ${dozor} --factory)

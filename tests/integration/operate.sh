@@ -231,6 +231,15 @@ the_events_of_one_node_are_followed() {
   ! says near tariffs && ! says far tariffs || fail "events of a are shown"
 }
 
+a_shell_for_a_node_of_another_machine_is_refused() {
+  start_cluster
+  mv "$work"/dozor/b@*.sock "$work/away" # as if b were on another machine
+
+  run 2 "$dozor" shell --node b <<<"io.open('$work/evaluated', 'w'):close()"
+  expect err "run this command on the machine of b"
+  [ ! -e "$work/evaluated" ] || fail "the input has run on another node"
+}
+
 supervisor_that_gave_up_is_shown_with_the_cause_and_can_be_restarted() {
   start_cluster
   run 1 "$dozor" call tariffs crash
@@ -658,4 +667,5 @@ run_tests \
   stopped_or_killed_nodes_are_reported_immediately \
   saved_state_is_shown_by_a_node_that_has_saved_none \
   stopping_node_is_not_reported_as_unresponsive \
-  the_events_of_one_node_are_followed
+  the_events_of_one_node_are_followed \
+  a_shell_for_a_node_of_another_machine_is_refused

@@ -159,8 +159,17 @@ local function read_line(client, worker)
   end
 end
 
+--- A command for a node of another machine arrives at a local node. The input must not run there instead.
+local function check_node(chosen)
+  if chosen and chosen ~= core.node() then
+    serve.refuse("a shell opens only in a local node; run this command on the machine of %s", chosen)
+  end
+end
+
 ---@param client dozor.control.Client
 function M.shell(client)
+  check_node(client.options.node)
+
   local me, prompt, lines = process.self(), text.short(core.node()) .. "> ", {}
   local worker, failed = start(me), false
   client.audit("shell", core.node())

@@ -7,6 +7,7 @@
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
+local coordinator = require "dozor.routing.coordinator"
 local descriptors = require "dozor.runtime.descriptors"
 local errors = require "dozor.runtime.errors"
 local events = require "dozor.events"
@@ -22,7 +23,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local NAME = "$home"
-local FIRST_REPLIES_MS = 1000 -- a frozen peer delays the first comparison by at most this time
+local PATIENCE_MS = 1000 -- how long a reply may wait for a frozen peer, or for the lease
 
 ---@class dozor.routing.HomeQuestion
 ---@field node string a node that has opened the SQLite file of `dozor up`
@@ -33,6 +34,7 @@ local FIRST_REPLIES_MS = 1000 -- a frozen peer delays the first comparison by at
 ---@field home_node? string otherwise, a node that can read the home's records; absent if there are none
 
 local postgres_peers = {} -- the set of the nodes that used PostgreSQL when they last connected
+local has_own_children = false -- a durable child has started on this node
 local adopted_store_id -- the home, if this node has no store that other nodes could share
 
 -- -------------------------------------------------------------------------------------------------- peers --
@@ -69,7 +71,7 @@ local function watch_peers()
   for _, node in ipairs(cluster.nodes()) do
     if node.id ~= core.node() then table.insert(connected, node.id) end
   end
-  tasks.each(connected, examine, nil, FIRST_REPLIES_MS)
+  tasks.each(connected, examine, nil, PATIENCE_MS)
 end
 
 -- ---------------------------------------------------------------------------------------------- comparing --
@@ -98,6 +100,11 @@ local function compare(question)
   end
 
   local is_home = question.node == core.node() or uses_own_file(question.node)
+  if question.node == core.node() then has_own_children = true end
+
+  -- Only the nodes of one file get a lease. If a child has started here first, this node must not lose that
+  -- race to the asking node, or chance would decide at every start whose children answer.
+  if not is_home and has_own_children then pcall(coordinator.call, "hold_lease", nil, PATIENCE_MS) end
   return { is_home = is_home, home_node = not is_home and has_file() and core.node() or nil }
 end
 

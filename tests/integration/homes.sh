@@ -102,6 +102,14 @@ where_pins_a_child_if_it_matches_only_one_listed_node() {
   new_cluster 'sum("x", { where = { name = "c" } })'
   launch_apart
   add top/x 500 c
+  run 0 "$dozor" state ls --node a
+  expect err "omits the state of c"
+  run 2 "$dozor" state backup "$work/none.db" --node a
+  expect err "run this command on the machine of c"
+  mv dozor/b@*.sock away # as if b were on another machine
+  run 2 "$dozor" state backup "$work/none.db" --node b
+  expect err "a node backs up only its own store"
+
   crash c
   await_pending
   launch c c

@@ -6,6 +6,7 @@ local records = require "dozor.inspect.records"
 local store = require "dozor.store.client"
 local find = require "dozor.inspect.find"
 local coordinator = require "dozor.routing.coordinator"
+local location = require "dozor.store.location"
 local messages = require "dozor.inspect.messages"
 local nodes = require "dozor.control.nodes"
 local process = require "dozor.process"
@@ -13,6 +14,7 @@ local serve = require "dozor.control.serve"
 local show = require("dozor.runtime.printer").show
 local supervisor = require "dozor.supervisor"
 local text = require "dozor.control.text"
+local users = require "dozor.store.sqlite.users"
 local util = require "dozor.runtime.util"
 local uv = require "dozor.uv"
 local workflow_records = require "dozor.inspect.workflow_records"
@@ -31,6 +33,28 @@ local function query_stores(client, query, args, only)
     silent[#silent + 1] = { node = lost.node, why = "was lost" }
   end
   return replies, silent
+end
+
+local function uses_this_file(node) return users.includes(location.settings().path, node) end
+
+--- Under `dozor up` on SQLite, returns the names of the nodes that save state in another store than this
+--- node's file, in one string. Returns nil if there are none.
+---@return string?
+local function nodes_on_other_stores()
+  if not location.shared_file() or core.simulated then return nil end
+
+  local names = {}
+  for _, reply in ipairs((nodes.query "node")) do
+    local lease = reply.value.lease
+    if reply.node == core.node() then
+      for _, other in ipairs(lease and lease.other_stores or {}) do -- such a node may have left
+        names[text.short(other)] = true
+      end
+    elseif lease and not uses_this_file(reply.node) then
+      names[text.short(reply.node)] = true
+    end
+  end
+  return next(names) and table.concat(util.sorted_keys(names), ", ")
 end
 
 local function fail_silent(node)
@@ -134,6 +158,9 @@ function actions.ls(client, path)
     if #list > 0 then print_records(client, list, count == 0) end
     count = count + #list
   end)
+
+  local omitted = nodes_on_other_stores()
+  if omitted then client.err("dozor: this omits the state of %s, which is in another store\n", omitted) end
 
   nodes.print_silent(client.err, silent)
   if #silent > 0 then return 1 end
@@ -361,24 +388,16 @@ local function check_backup_node(client)
   serve.refuse(problem, text.short(core.node()), table.concat(others, ", "))
 end
 
---- Returns the sorted names of the other nodes that report `stores_differ`, or that such a report names.
-local function nodes_with_differing_stores()
-  local names = {}
-  for _, reply in ipairs((nodes.query "node")) do
-    for _, other in ipairs((reply.value.lease or {}).other_stores or {}) do
-      names[text.short(reply.node)], names[text.short(other)] = true, true
-    end
-  end
-
-  names[text.short(core.node())] = nil
-  return util.sorted_keys(names)
-end
-
 function actions.backup(client, file)
   local is_one_of_many = core.is_clustered() and not store.shared()
-  if is_one_of_many then check_backup_node(client) end
+  local chosen = client.options.node
+  local wants_other_file = location.shared_file() and chosen and not uses_this_file(chosen)
+  if is_one_of_many or wants_other_file then check_backup_node(client) end
+
+  local omitted = nodes_on_other_stores()
   if not store.may_exist() then
-    serve.refuse("%s has no store because none of its processes save state", core.node())
+    local advice = omitted and "; run this command on the machine of " .. omitted or ""
+    serve.refuse("%s has no store because none of its processes save state%s", core.node(), advice)
   end
 
   if file:sub(1, 1) ~= "/" then
@@ -396,12 +415,11 @@ function actions.backup(client, file)
 
   local whose = is_one_of_many and (" (the store of %s)"):format(text.short(core.node())) or ""
   client.out("saved to %s%s\n", file, whose)
+  if not omitted then return end
 
-  local others = core.is_clustered() and store.shared() and nodes_with_differing_stores() or {}
-  if not others[1] then return end
-  local problem = "dozor: the backup is incomplete: it has only the store of %s, which is not that of all of "
-    .. "%s; back up on each machine, and then give all nodes one PostgreSQL database\n"
-  client.err(problem, text.short(core.node()), table.concat(others, ", "))
+  local problem = "dozor: the backup is incomplete: it has the file of %s, but not the state of %s; back up on "
+    .. "each machine, and then give all nodes one PostgreSQL database\n"
+  client.err(problem, text.short(core.node()), omitted)
   return 1
 end
 

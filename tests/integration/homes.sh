@@ -166,6 +166,14 @@ saved_child_stays_in_its_file_when_a_peer_gets_a_database() {
   expect c "stays on this node"
 }
 
+root_that_has_started_alone_without_the_database_is_reported() {
+  new_cluster 'sum("x")'
+  launch a a --expect-nodes 1
+  add top/x 500 a
+  launch b b --store "$POSTGRES" --store-prefix late
+  wait_until prints "does not use the same store as b" status || fail "the status does not report the stores"
+}
+
 children_pinned_to_two_files_are_reported_and_make_a_backup_incomplete() {
   new_cluster 'sum("x", { node = "a" }), sum("y", { node = "b" })'
   launch_apart
@@ -266,6 +274,7 @@ run_tests \
   child_stays_on_the_only_file_that_has_its_record \
   root_without_the_database_does_not_take_the_child_of_a_lost_node \
   saved_child_stays_in_its_file_when_a_peer_gets_a_database \
+  root_that_has_started_alone_without_the_database_is_reported \
   children_pinned_to_two_files_are_reported_and_make_a_backup_incomplete \
   default_store_is_not_created_for_unlisted_nodes_but_an_existing_one_serves \
   script_may_not_create_the_default_store_if_another_machine_is_listed \

@@ -26,6 +26,7 @@ local store = require "dozor.store.client"
 local clock = require "dozor.store.clock"
 local cluster = require "dozor.cluster"
 local errors = require "dozor.runtime.errors"
+local home_process = require "dozor.routing.home_process"
 local lease_rules = require "dozor.coordinator.lease"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
@@ -856,6 +857,11 @@ local function nodes_on_other_stores()
   for _, peer in ipairs(peers.list()) do
     local is_copy = unverified[peer.holder] and unverified[peer.holder].is_logged
     if stores_differ(peer, me) or is_copy then table.insert(ids, peer.node) end
+  end
+
+  -- A peer on PostgreSQL that has no lease yet would start this node's children without their records.
+  for _, node in ipairs(me.store and home_process.postgres_peers() or {}) do
+    if not util.contains(ids, node) then table.insert(ids, node) end
   end
 
   if #ids == 0 and foreign_peer then return { foreign_peer.node } end -- that peer may have left

@@ -21,8 +21,8 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local WAYS_OUT = "give all nodes one store (postgresql://...), or pin the child with "
-  .. "node_selector = { node = ... }"
+local WAYS_OUT = "give all nodes one store (postgresql://...) and move any saved state there with `dozor state "
+  .. "restore`, or pin all durable children to one machine with node_selector = { node = ... }"
 
 --- One step of a child's path: the path so far, and the supervisor of the child that has this path.
 ---@alias dozor.durable.Step { path: string, sup: dozor.Pid }

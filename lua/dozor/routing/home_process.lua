@@ -14,6 +14,7 @@ local events = require "dozor.events"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
 local process = require "dozor.process"
+local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 local tasks = require "dozor.runtime.tasks"
 local store = require "dozor.store.client"
@@ -33,7 +34,8 @@ local PATIENCE_MS = 1000 -- how long a reply may wait for a frozen peer, or for 
 ---@field is_home boolean
 ---@field home_node? string otherwise, a node that can read the home's records; absent if there are none
 
-local postgres_peers = {} -- the set of the nodes that used PostgreSQL when they last connected
+--- The nodes that used PostgreSQL when they last connected.
+local postgres_peers = {} ---@type table<string, "connected"|"lost">
 local has_own_children = false -- a durable child has started on this node
 local adopted_store_id -- the home, if this node has no store that other nodes could share
 
@@ -52,20 +54,38 @@ end
 
 local function has_file() return location.shared_file() ~= nil and store.may_exist() end
 
+local function publish_connected()
+  local connected = {}
+  for _, node in ipairs(util.sorted_keys(postgres_peers)) do
+    if postgres_peers[node] == "connected" then table.insert(connected, node) end
+  end
+  runtime_settings.set("postgres_peers", connected)
+end
+
 --- Notes whether a peer uses PostgreSQL. Notes nothing if the peer is lost meanwhile, or runs 1.0.0.
 local function examine(node)
   local ok, is_postgres = pcall(uses_postgres, node)
   if not ok then return end
-  postgres_peers[node] = is_postgres or nil
+  postgres_peers[node] = is_postgres and "connected" or nil
+  publish_connected()
 
   if is_postgres and has_file() then
-    local text = "a peer uses PostgreSQL, but this node has an SQLite store; give all nodes the same store"
+    local text = "a peer uses PostgreSQL, but this node has an SQLite store; give all nodes the same store, "
+      .. "and first merge this node's saved state into it"
     log.warn(text, { peer_node = node })
   end
 end
 
+local function on_event(event)
+  if event.type == "node_up" then return tasks.start(examine, event.node_id) end
+  if not postgres_peers[event.node_id] then return end
+
+  postgres_peers[event.node_id] = "lost"
+  publish_connected()
+end
+
 local function watch_peers()
-  events.on_event(function(event) tasks.start(examine, event.node_id) end, { types = { "node_up" } })
+  events.on_event(on_event, { types = { "node_up", "node_down" } })
 
   local connected = {}
   for _, node in ipairs(cluster.nodes()) do
@@ -134,6 +154,10 @@ end
 function M.watch()
   if not location.url() and not core.simulated and not core.whereis_dest(NAME) then pid_on(core.node()) end
 end
+
+--- Returns the connected peers that use PostgreSQL, if this node watches them. Does not wait.
+---@return string[]
+function M.postgres_peers() return runtime_settings.get "postgres_peers" or {} end
 
 --- Asks the node of a root supervisor whether this node's file is the home of its children, and waits for
 --- the reply. Raises like `dozor.call`. A node of 1.0.0 cannot tell, and is trusted.

@@ -254,8 +254,8 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
   if coordinator.runs() and coordinator.call("is_registered", name) then return name end
   if core.is_clustered() and not store.shared() then
     local text = "in a cluster, supervisor.start_shared requires a store that all nodes share: PostgreSQL "
-      .. "(--store postgresql://...), or the SQLite file of dozor up. A directory under dozor run, and "
-      .. "the memory store, are never shared. Without a shared store, use supervisor.start"
+      .. "(--store postgresql://...), or the SQLite file of dozor up on one machine. A directory under "
+      .. "dozor run, and the memory store, are never shared. Without a shared store, use supervisor.start"
     invalid("store", text)
   end
   if location.shared_file() and not core.simulated then

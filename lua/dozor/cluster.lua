@@ -30,7 +30,7 @@ function M.connect(address)
   if type(address) ~= "string" or not core.is_node_id("any@" .. address) then
     check.fail("address", 'a host and a port, such as "10.0.0.7:4369" or "[fd00::7]:4369"', address)
   end
-  outsiders.note_search "cluster.connect dials nodes that the config does not list"
+  outsiders.note_search "cluster.connect may find nodes that the config does not list"
   call_host(core_request.CLUSTER_CONNECT, address)
 end
 

@@ -166,6 +166,21 @@ saved_child_stays_in_its_file_when_a_peer_gets_a_database() {
   expect c "stays on this node"
 }
 
+file_that_was_moved_to_the_database_is_not_used_again() {
+  new_cluster 'sum("x", "last")'
+  for node in c b a; do launch "$node" a; done
+  add top/x 500 c
+  stop_all
+  run 0 "$dozor" state restore a/dozor-state/cluster.db --store "$POSTGRES" --store-prefix moved
+
+  launch c a && launch b b --store "$POSTGRES" --store-prefix moved && launch a a
+  await_answer top/x "500 on b"
+  run 0 "$dozor" call top/x 100
+  crash b
+  await_pending
+  expect a "may have newer state in the store of b@"
+}
+
 root_that_has_started_alone_without_the_database_is_reported() {
   new_cluster 'sum("x")'
   launch a a --expect-nodes 1
@@ -257,12 +272,12 @@ local dozor = require "dozor"
 dozor.cluster.connect "127.0.0.1:$((port + 1))"
 dozor.supervisor.start_shared { name = "bank", child_template = { behavior = "sum" } }
 LUA
-  SCRIPT=connect.lua refuses "cluster.connect dials nodes" --node a
+  SCRIPT=connect.lua refuses "cluster.connect may find nodes" --node a
 
   launch a a
   await_answer bank/x "0 on a"
   echo "dozor.cluster.connect '127.0.0.1:$((port + 1))'" | run 1 "$dozor" shell
-  grep -q "cluster.connect dials nodes" out.log err.log || fail "the dial is not refused"
+  grep -q "cluster.connect may find nodes" out.log err.log || fail "the dial is not refused"
 }
 
 run_tests \
@@ -274,6 +289,7 @@ run_tests \
   child_stays_on_the_only_file_that_has_its_record \
   root_without_the_database_does_not_take_the_child_of_a_lost_node \
   saved_child_stays_in_its_file_when_a_peer_gets_a_database \
+  file_that_was_moved_to_the_database_is_not_used_again \
   root_that_has_started_alone_without_the_database_is_reported \
   children_pinned_to_two_files_are_reported_and_make_a_backup_incomplete \
   default_store_is_not_created_for_unlisted_nodes_but_an_existing_one_serves \

@@ -318,9 +318,10 @@ function waiting.grant(claim)
   return process_claims.grant(claim)
 end
 
---- Returns a record's value without claiming the record.
+--- Returns a record's value without claiming the record. Raises `store_unavailable`.
 function waiting.peek(key)
-  local record = store.try("read", key)
+  local record, err = store.try("read", key)
+  if err then error(err, 0) end
   return record and record.value
 end
 

@@ -107,7 +107,7 @@ end
 
 -- ----------------------------------------------------------------------------------------------- the home --
 
-local function ask_root(root_node)
+local function send_question(root_node)
   if root_node == core.node() then return home_process.ask(root_node, { node = root_node }) end
 
   -- Another node recognises this one as a user of its file only after this node has opened the file.
@@ -116,31 +116,46 @@ local function ask_root(root_node)
   return home_process.ask(root_node, { node = core.node(), store_id = opened.id })
 end
 
---- Returns what the root's node says about this node's file. Each run of that node is asked only once, so
---- that later starts do not depend on it.
+--- Returns what the root's node says about this node's file. A failure is not the child's, so this node then
+--- declines the start, and no restart is counted.
 ---@return dozor.routing.HomeReply
-local function compare_with_home(root_node)
+local function ask_root(root_node)
+  local ok, result = pcall(send_question, root_node)
+  if not ok then error(util.merge({ declined = true }, errors.as_table(result)), 0) end
+  return result
+end
+
+--- Like `ask_root`, but asks each run of that node only once, so that later starts do not depend on it.
+local function ask_root_once(root_node)
   local incarnation = (cluster.node(root_node) or {}).incarnation or 0
   local setting = ("home %s %.0f"):format(root_node, incarnation)
-
-  return runtime_settings.fixed(setting, function()
-    local ok, result = pcall(ask_root, root_node)
-    if ok then return result end
-
-    -- The failure is not the child's, so this node declines the start, and no restart is counted.
-    error(util.merge({ declined = true }, errors.as_table(result)), 0)
-  end)
+  return runtime_settings.fixed(setting, function() return ask_root(root_node) end)
 end
 
 local function has_record_here(key) return store.may_exist() and (store.call("read", key) or {}).value end
 
---- Returns false also if the node is lost. A record here is then the only one that can be used.
-local function has_record_on(node, key)
-  if not node then return false end
-  local function peek() return process.call(coordinator.pid(node), { "peek", key }, "infinity") end
-  local ok, value = pcall(peek)
-  return ok and value
+--- Whether the home has a record, according to the first of its nodes that can read it.
+---@param home_nodes string[]?
+---@return "present"|"absent"|"unknown"
+local function record_at_home(home_nodes, key)
+  local function peek(node) return process.call(coordinator.pid(node), { "peek", key }, "infinity") end
+  for _, node in ipairs(home_nodes or {}) do
+    local ok, value = pcall(peek, node)
+    if ok then return value and "present" or "absent" end
+  end
+  return home_nodes and "unknown" or "absent"
 end
+
+local function describe_home(reply)
+  if not reply.home_nodes then return "the store of its root supervisor's node" end
+  return "the store of " .. table.concat(reply.home_nodes, " and ")
+end
+
+local SAVED_TWICE = {
+  present = "the child has saved state both in the file of %s and in %s, and only the latter is used; %s",
+  unknown = "the child has saved state in the file of %s, but may have newer state in %s, which cannot be "
+    .. "read now; %s",
+}
 
 --- Decides about a child that is neither at home nor pinned by its selector. If only this node's file has its
 --- record, the child is pinned here. Version 1.0.0 has left such records, and so does a root's node that is
@@ -148,21 +163,24 @@ end
 ---
 --- A refusal is logged here, because the supervisor reports nothing if another node takes the child.
 ---@return string? refusal
-local function pin_by_record(step, home_node)
-  local home = home_node and "the store of " .. home_node or "the store of its root supervisor's node"
+local function pin_by_record(step, root_node)
   local fields = { child = step.path, code = "invalid_spec" }
 
   if not has_record_here(step.path) then
     local text = "the child could start on %s without its saved state, because that node does not use %s; %s"
-    local refusal = text:format(core.node(), home, WAYS_OUT)
+    local refusal = text:format(core.node(), describe_home(ask_root_once(root_node)), WAYS_OUT)
     if not has_warned then log.warn(refusal, fields) end -- once, because it applies to any number of children
     has_warned = true
     return refusal
   end
 
-  if has_record_on(home_node, step.path) then
-    local text = "the child has saved state both in the file of %s and in %s, and only the latter is used; %s"
-    local refusal = text:format(core.node(), home, WAYS_OUT)
+  -- The first reply may be out of date: the home may have been created since, or have other nodes.
+  local reply = ask_root(root_node)
+  if reply.is_home then return nil end
+
+  local home, record = describe_home(reply), record_at_home(reply.home_nodes, step.path)
+  if record ~= "absent" then
+    local refusal = SAVED_TWICE[record]:format(core.node(), home, WAYS_OUT)
     log.warn(refusal, fields)
     return refusal
   end
@@ -191,10 +209,10 @@ function M.admit(path)
   end
 
   local root_node = root_node_of(step)
-  local reply = compare_with_home(root_node)
-  if reply.is_home then last_at_home = sup end
-  if reply.is_home or pin_by_selector(step, root_node) then return nil end
-  return pin_by_record(step, reply.home_node)
+  local is_home = ask_root_once(root_node).is_home
+  if is_home then last_at_home = sup end
+  if is_home or pin_by_selector(step, root_node) then return nil end
+  return pin_by_record(step, root_node)
 end
 
 return M

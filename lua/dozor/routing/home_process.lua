@@ -32,7 +32,7 @@ local PATIENCE_MS = 1000 -- how long a reply may wait for a frozen peer, or for 
 
 ---@class dozor.routing.HomeReply
 ---@field is_home boolean
----@field home_node? string otherwise, a node that can read the home's records; absent if there are none
+---@field home_nodes? string[] otherwise, the nodes that can read the home's records; absent if it has none
 
 --- The nodes that used PostgreSQL when they last connected.
 local postgres_peers = {} ---@type table<string, "connected"|"lost">
@@ -109,8 +109,8 @@ end
 ---@param question dozor.routing.HomeQuestion
 ---@return dozor.routing.HomeReply
 local function compare(question)
-  local postgres_node = location.url() and core.node() or util.sorted_keys(postgres_peers)[1]
-  if postgres_node then return { is_home = false, home_node = postgres_node } end
+  if location.url() then return { is_home = false, home_nodes = { core.node() } } end
+  if next(postgres_peers) then return { is_home = false, home_nodes = util.sorted_keys(postgres_peers) } end
 
   -- A node of `dozor run` shares its file with no other node. Its children may still run on servers that
   -- share one, so the first file that it is asked about becomes the home.
@@ -125,7 +125,7 @@ local function compare(question)
   -- Only the nodes of one file get a lease. If a child has started here first, this node must not lose that
   -- race to the asking node, or chance would decide at every start whose children answer.
   if not is_home and has_own_children then pcall(coordinator.call, "hold_lease", nil, PATIENCE_MS) end
-  return { is_home = is_home, home_node = not is_home and has_file() and core.node() or nil }
+  return { is_home = is_home, home_nodes = not is_home and has_file() and { core.node() } or nil }
 end
 
 --- The body of the process "@home".

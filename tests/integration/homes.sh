@@ -189,6 +189,22 @@ root_that_has_started_alone_without_the_database_is_reported() {
   wait_until prints "does not use the same store as b" status || fail "the status does not report the stores"
 }
 
+peer_that_returns_with_a_database_does_not_take_a_child_from_the_file() {
+  new_cluster 'sum("x", "last")'
+  launch b a && launch a a --expect-nodes 2
+  add top/x 500 b
+  launch c c --store "$POSTGRES" --store-prefix returns
+  wait_until prints "does not use the same store as c" status || fail "the status does not report the stores"
+
+  local lease='(require("dozor.inspect.shared_view").lease() or {}).state'
+  has_lease() { [[ "$("$dozor" shell --node a <<<"$lease")" == *valid* ]]; }
+  wait_until has_lease || fail "a takes no lease"
+  kill "${pids[b]}" && wait "${pids[b]}"
+  wait_until says c "cannot acquire a lease" || fail "c is not refused"
+  crash c
+  await_answer top/x "500 on a"
+}
+
 children_pinned_to_two_files_are_reported_and_make_a_backup_incomplete() {
   new_cluster 'sum("x", { node = "a" }), sum("y", { node = "b" })'
   launch_apart
@@ -291,6 +307,7 @@ run_tests \
   saved_child_stays_in_its_file_when_a_peer_gets_a_database \
   file_that_was_moved_to_the_database_is_not_used_again \
   root_that_has_started_alone_without_the_database_is_reported \
+  peer_that_returns_with_a_database_does_not_take_a_child_from_the_file \
   children_pinned_to_two_files_are_reported_and_make_a_backup_incomplete \
   default_store_is_not_created_for_unlisted_nodes_but_an_existing_one_serves \
   script_may_not_create_the_default_store_if_another_machine_is_listed \

@@ -35,7 +35,13 @@ local function query_stores(client, query, args, only)
   return replies, silent
 end
 
-local function uses_this_file(node) return users.includes(location.settings().path, node) end
+local function uses_this_file(node)
+  if users.includes(location.settings().path, node) then return true end
+
+  -- An idle node whose agent has been killed opens the file again only for its next operation.
+  nodes.query("store_error", nil, node)
+  return users.includes(location.settings().path, node)
+end
 
 --- Under `dozor up` on SQLite, returns the names of the nodes that save state in another store than this
 --- node's file, in one string. Returns nil if there are none.
@@ -417,8 +423,8 @@ function actions.backup(client, file)
   client.out("saved to %s%s\n", file, whose)
   if not omitted then return end
 
-  local problem = "dozor: the backup is incomplete: it has the file of %s, but not the state of %s; back up on "
-    .. "each machine, and then give all nodes one PostgreSQL database\n"
+  local problem = "dozor: the backup is incomplete: it has the file of %s, but not the state of %s; "
+    .. "back up on each machine, and then give all nodes one PostgreSQL database\n"
   client.err(problem, text.short(core.node()), omitted)
   return 1
 end

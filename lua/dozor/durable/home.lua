@@ -1,8 +1,8 @@
 --- home.lua - keeps a durable process that is not a unit from starting on a store that lacks its record.
 ---
---- A child's *home* is the store of its root supervisor's node (routing/home_process.lua). A child that starts
---- only at home finds its record on every node. On any other store, the child must be *pinned*, so that it
---- never starts on another node. A node on PostgreSQL always counts as being at home.
+--- A child's *home* is the store of its root supervisor's node (routing/home_process.lua). A child that
+--- starts only at home finds its record on every node. On any other store, the child must be *pinned*, so
+--- that it never starts on another node. A node on PostgreSQL always counts as being at home.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
@@ -21,8 +21,8 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local WAYS_OUT = "give all nodes one store (postgresql://...) and move any saved state there with `dozor state "
-  .. "restore`, or pin all durable children to one machine with node_selector = { node = ... }"
+local WAYS_OUT = "give all nodes one store (postgresql://...) and move any saved state there with "
+  .. "`dozor state restore`, or pin all durable children to one machine with node_selector = { node = ... }"
 
 --- One step of a child's path: the path so far, and the supervisor of the child that has this path.
 ---@alias dozor.durable.Step { path: string, sup: dozor.Pid }

@@ -3,7 +3,8 @@
 ---
 --- The home is normally this node's own store. But nodes on PostgreSQL start any child without asking. If a
 --- peer uses PostgreSQL and this node does not, as when one machine lacks DOZOR_STORE, the home is therefore
---- the peer's database. The process asks each peer when it connects, because a lost peer cannot be asked.
+--- the peer's database, unless children already use the file. The process asks each peer when it connects,
+--- because a lost peer cannot be asked.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
@@ -36,8 +37,16 @@ local PATIENCE_MS = 1000 -- how long a reply may wait for a frozen peer, or for 
 
 --- The nodes that used PostgreSQL when they last connected.
 local postgres_peers = {} ---@type table<string, "connected"|"lost">
-local has_own_children = false -- a durable child has started on this node
-local adopted_store_id -- the home, if this node has no store that other nodes could share
+local nodes_at_home = {} -- the set of the nodes that have been told that their file is the home
+local adopted_store_id -- the id of that file, if this node has none that other nodes could share
+
+--- Makes this node hold a lease in its file, if that is the home of some child. The nodes on other stores
+--- then get no lease, and `stores_differ` is reported. They could otherwise start the child without its
+--- record.
+local function defend_home()
+  if not location.shared_file() or not next(nodes_at_home) then return end
+  pcall(coordinator.call, "hold_lease", nil, PATIENCE_MS) -- after a timeout, the coordinator keeps trying
+end
 
 -- -------------------------------------------------------------------------------------------------- peers --
 
@@ -73,6 +82,7 @@ local function examine(node)
     local text = "a peer uses PostgreSQL, but this node has an SQLite store; give all nodes the same store, "
       .. "and first merge this node's saved state into it"
     log.warn(text, { peer_node = node })
+    defend_home()
   end
 end
 
@@ -107,25 +117,35 @@ end
 
 --- Decides whether the asking node's file is the home. Creates no file.
 ---@param question dozor.routing.HomeQuestion
----@return dozor.routing.HomeReply
+---@return boolean is_home
+---@return string[]? home_nodes
 local function compare(question)
-  if location.url() then return { is_home = false, home_nodes = { core.node() } } end
-  if next(postgres_peers) then return { is_home = false, home_nodes = util.sorted_keys(postgres_peers) } end
+  if location.url() then return false, { core.node() } end
+  if next(postgres_peers) and not next(nodes_at_home) then return false, util.sorted_keys(postgres_peers) end
 
   -- A node of `dozor run` shares its file with no other node. Its children may still run on servers that
   -- share one, so the first file that it is asked about becomes the home.
   if not location.shared_file() then
     adopted_store_id = adopted_store_id or question.store_id
-    return { is_home = question.store_id == adopted_store_id }
+    return question.store_id == adopted_store_id, util.sorted_keys(nodes_at_home)
   end
 
   local is_home = question.node == core.node() or uses_own_file(question.node)
-  if question.node == core.node() then has_own_children = true end
+  return is_home, has_file() and { core.node() } or nil
+end
 
-  -- Only the nodes of one file get a lease. If a child has started here first, this node must not lose that
-  -- race to the asking node, or chance would decide at every start whose children answer.
-  if not is_home and has_own_children then pcall(coordinator.call, "hold_lease", nil, PATIENCE_MS) end
-  return { is_home = is_home, home_nodes = not is_home and has_file() and { core.node() } or nil }
+---@return dozor.routing.HomeReply
+local function answer(question)
+  local is_home, home_nodes = compare(question)
+  if is_home then
+    nodes_at_home[question.node] = true
+    return { is_home = true }
+  end
+
+  -- The asking node may go on to start a pinned child, and take a lease in its own file. The children that
+  -- have started first must win, or chance would decide at every start whose children answer.
+  defend_home()
+  return { is_home = false, home_nodes = home_nodes }
 end
 
 --- The body of the process "@home".
@@ -134,7 +154,7 @@ function M.run()
 
   while true do
     local call = process.receive()
-    local ok, result = pcall(compare, call.message)
+    local ok, result = pcall(answer, call.message)
     if ok then
       process.reply(call.from, result)
     else
@@ -146,7 +166,8 @@ end
 -- ------------------------------------------------------------------------------------ for other processes --
 
 local function pid_on(node)
-  local options = { name = NAME, node = node, rank = "service", timeout_ms = "infinity" }
+  local options = { name = NAME, node = node, timeout_ms = "infinity" }
+  if node == core.node() then options.rank = "service" end -- 1.0.0 would log the failed start of a service
   return spawn.unless_running("@home", nil, options)
 end
 

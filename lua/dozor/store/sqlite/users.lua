@@ -45,7 +45,8 @@ end
 
 --- Calls `find` until it finds no node. Returns an error message if one remains after LINGER_MS.
 local function refusal_after_waiting(path, find)
-  local posix = require "dozor.store.common.posix" -- a worker must not get its C types, which users declare too
+  -- Workers also load this file. They must not get the C types of posix.lua, which users' code declares too.
+  local posix = require "dozor.store.common.posix"
   local deadline = posix.now_ms() + LINGER_MS
   for id in find do
     if posix.now_ms() > deadline then

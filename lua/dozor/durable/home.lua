@@ -209,10 +209,20 @@ function M.admit(path)
   end
 
   local root_node = root_node_of(step)
-  local is_home = ask_root_once(root_node).is_home
-  if is_home then last_at_home = sup end
-  if is_home or pin_by_selector(step, root_node) then return nil end
-  return pin_by_record(step, root_node)
+  local reply = ask_root_once(root_node)
+  if reply.is_home then
+    last_at_home = sup
+    return nil
+  end
+
+  if not pin_by_selector(step, root_node) then return pin_by_record(step, root_node) end
+
+  -- The child will ask for a lease. The coordinator must refuse it even if the root's node is lost before the
+  -- two coordinators have met, or that node would get no lease when it returns.
+  if reply.leased_store then
+    coordinator.call("note_holder", { node = root_node, store = reply.leased_store })
+  end
+  return nil
 end
 
 return M

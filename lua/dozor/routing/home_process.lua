@@ -34,6 +34,7 @@ local PATIENCE_MS = 1000 -- how long a reply may wait for a frozen peer, or for 
 ---@class dozor.routing.HomeReply
 ---@field is_home boolean
 ---@field home_nodes? string[] otherwise, the nodes that can read the home's records; absent if it has none
+---@field leased_store? string otherwise, the home's id if the root's node holds a lease there
 
 --- The nodes that used PostgreSQL when they last connected.
 local postgres_peers = {} ---@type table<string, "connected"|"lost">
@@ -43,9 +44,13 @@ local adopted_store_id -- the id of that file, if this node has none that other 
 --- Makes this node hold a lease in its file, if that is the home of some child. The nodes on other stores
 --- then get no lease, and `stores_differ` is reported. They could otherwise start the child without its
 --- record.
+---@return string? store_id the file's id, if this node holds a lease there now
 local function defend_home()
-  if not location.shared_file() or not next(nodes_at_home) then return end
-  pcall(coordinator.call, "hold_lease", nil, PATIENCE_MS) -- after a timeout, the coordinator keeps trying
+  if not location.shared_file() or not next(nodes_at_home) then return nil end
+
+  -- After a timeout, the coordinator keeps trying.
+  local has_lease = pcall(coordinator.call, "hold_lease", nil, PATIENCE_MS)
+  return has_lease and location.expected_id().id or nil
 end
 
 -- -------------------------------------------------------------------------------------------------- peers --
@@ -144,8 +149,7 @@ local function answer(question)
 
   -- The asking node may go on to start a pinned child, and take a lease in its own file. The children that
   -- have started first must win, or chance would decide at every start whose children answer.
-  defend_home()
-  return { is_home = false, home_nodes = home_nodes }
+  return { is_home = false, home_nodes = home_nodes, leased_store = defend_home() }
 end
 
 --- The body of the process "@home".

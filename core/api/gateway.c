@@ -211,7 +211,7 @@ static void write_request(struct dz_host *host, dz_builder *b, const struct gate
     else
         dz_builder_nil(b);
     dz_builder_string(b, options->id);
-    dz_builder_bool(b, options->retry);
+    dz_builder_bool(b, options->retry || options->id);
 }
 
 int gateway_message(struct dz_host *host, const struct gateway_request *request, struct msg **out)

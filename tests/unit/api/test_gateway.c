@@ -142,10 +142,8 @@ static void a_call_whose_handler_failed_is_not_retried(void **state)
     assert_int_equal(ledger_calls, 1);
 }
 
-static void a_call_with_retry_is_sent_again_when_its_child_is_stopped(void **state)
+static void check_call_is_sent_again(struct hosted *f, dz_call_options options)
 {
-    struct hosted *f = *state;
-    dz_call_options options = {.size = sizeof options, .retry = true};
     dz_future *waiting = dz_future_new();
     hosted_value(f, "{ op = \"wait\", tell = \"waiting\" }");
     assert_int_equal(dz_host_call_address(f->host, A, f->b, DZ_FOREVER, &options, dz_future_done, waiting),
@@ -157,6 +155,16 @@ static void a_call_with_retry_is_sent_again_when_its_child_is_stopped(void **sta
     call_number(f, A, "{ op = \"release\" }");
     assert_int_equal(dz_future_wait(waiting, NULL), 0);
     dz_future_free(waiting);
+}
+
+static void a_call_with_retry_is_sent_again_when_its_child_is_stopped(void **state)
+{
+    check_call_is_sent_again(*state, (dz_call_options){.size = sizeof(dz_call_options), .retry = true});
+}
+
+static void a_call_with_an_id_is_sent_again_when_its_child_is_stopped(void **state)
+{
+    check_call_is_sent_again(*state, (dz_call_options){.size = sizeof(dz_call_options), .id = "order-1"});
 }
 
 #define REQUEST(function, value, ...)                                                                        \
@@ -271,6 +279,7 @@ int main(void)
         LEDGER_TEST(invalid_arguments_are_rejected_immediately),
         LEDGER_TEST(a_call_whose_handler_failed_is_not_retried),
         LEDGER_TEST(a_call_with_retry_is_sent_again_when_its_child_is_stopped),
+        LEDGER_TEST(a_call_with_an_id_is_sent_again_when_its_child_is_stopped),
         LEDGER_TEST(supervisor_functions_take_the_name_of_a_shared_supervisor),
         LEDGER_TEST(a_plain_c_process_starts_a_shared_supervisor_and_uses_addresses),
         LEDGER_TEST(a_program_queries_and_counts_saved_state),

@@ -31,8 +31,12 @@ local IS_GROUP = "is %s, so each move would also restart siblings; to move a chi
 
 local function verb_of(client) return client.options["dry-run"] and "would move" or "moved" end
 
---- Prints moves, and counts them in `totals` by kind.
+--- Prints moves, and counts them in `totals` by kind. A child that no other node has taken counts as "left".
 local function print_moves(client, all, totals)
+  for _, move in ipairs(all) do
+    if move.kind == "no_node" or move.kind == "pinned" then move.kind = "left" end
+  end
+
   for _, moves in ipairs(moving.group(all, "to")) do
     local first = moves[1]
     local subject, from =
@@ -192,10 +196,6 @@ local function rebalance_children(client, sup, has_losses)
 
   local moves = better_nodes.plan(sup, children, nodes_accepting_children())
   if not client.options["dry-run"] then make_moves(client, sup, moves) end
-
-  for _, move in ipairs(moves) do
-    if move.kind == "no_node" or move.kind == "pinned" then move.kind = "left" end
-  end
   return moves
 end
 

@@ -58,7 +58,7 @@ local OVERTIME_FRACTION = 0.1
 
 --- The exit reason of a tree that is moving. It shows the other nodes that the tree has not finished.
 local MOVED = { code = "shutdown", cause = "moved" }
-local SAME_NODE = { code = "no_available_node", message = "placed on the same node again" }
+local SAME_NODE = { code = "no_available_node", message = "it has failed to move, and has restarted there" }
 
 ---@alias dozor.coordinator.MoveKind
 ---| "moved" the child runs on the node `to`; in a dry run, it would

@@ -56,6 +56,18 @@ test("under hash, every child goes to the node of its id, and a second rebalance
   test.equal(by_id "pid", pids)
 end)
 
+test("a shared child that cannot start on its new node is reported, and the command fails", function()
+  local B = "node-2@127.0.0.1:4002"
+  local spec = { name = "top", node_selector = "hash", children = kids(12, function() return { behavior = "picky", args = { B } } end) }
+  test.expect_crash "this machine lacks a file"
+  S.start_shared(spec)
+  test.equal(test.start_node(), B)
+
+  rebalance(0, "would move", "top", "--dry-run")
+  rebalance(1, "left on node-1: it has failed to move, and has restarted there", "top")
+  test.equal(counts(), { [A] = 12 })
+end)
+
 for _, selector in ipairs { "round_robin", "least_loaded", "random" } do
   test("under " .. selector .. ", the fewest children move that even out the nodes", function()
     start(selector, kids(16))

@@ -384,6 +384,10 @@ static int reserve(struct sched *s, enum rank rank, bool computes)
 
     uint32_t index = err ? 0 : w->thread.index;
     pthread_mutex_unlock(&s->lock);
+
+    /* A shortage of descriptors or threads is caused by load, and must not count towards a restart limit. */
+    if (err == ERR_IO)
+        return ERR_OVERLOADED;
     return err ? err : (int)index;
 }
 

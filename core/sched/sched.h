@@ -34,7 +34,8 @@ int sched_add_home(struct sched *s);
 /* Reserves a worker for `own_worker`: either a new worker, or one whose owner has exited. Returns the
  * worker's index, or an error. Then call sched_own with the owner's pid, or with PID_NONE to release the
  * worker. choose_thread never picks this worker. `rank` is the owner's. Only a user's workers are limited
- * to THREADS_USER, and a service gets a protected worker. */
+ * to THREADS_USER, and a service gets a protected worker. Returns ERR_OVERLOADED if no descriptor or thread is
+ * free. */
 int sched_add_worker(struct sched *s, enum rank rank);
 /* Like sched_add_worker, but reserves a compute thread: a worker for dozor.compute. Its turns have
  * no time limit and are never reported as long. A kill ends them, and so does the scheduler's stop. */

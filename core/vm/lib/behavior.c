@@ -27,6 +27,8 @@ static int behavior_find(lua_State *L)
     int err = behaviors_find(behaviors(L), name, len, &b);
     if (err == ERR_NOBEHAVIOR)
         return 0;
+    if (err == ERR_OVERLOADED)
+        return vm_raise(L, err, "%s: cannot read its file: too many open files", name);
     if (err)
         return vm_raise(L, err, "%s: %s", name, err_text(err));
 

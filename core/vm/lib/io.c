@@ -130,7 +130,7 @@ static void on_finished(uv_async_t *async)
     pthread_mutex_unlock(&io->lock);
 }
 
-/* Creates vm->io on first use. Sets errno if the result is ERR_IO. */
+/* Creates vm->io on first use. Sets errno if the result is ERR_OVERLOADED, as when no descriptor is free. */
 static int open_io(struct vm *vm)
 {
     if (vm->io)
@@ -141,7 +141,7 @@ static int open_io(struct vm *vm)
     uv_loop_t *loop = &worker_of_thread(vm->thread)->loop;
     int epoll = epoll_create1(EPOLL_CLOEXEC);
     if (epoll < 0)
-        return ERR_IO;
+        return ERR_OVERLOADED;
 
     struct vm_io *io = zalloc_must(1, sizeof *io);
     io->epoll = epoll;

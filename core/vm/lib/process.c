@@ -98,7 +98,7 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
         if (added == ERR_TOOLARGE)
             vm_raise(L, added, "own_worker: all %d worker threads on this host are in use",
                      (int)THREADS_USER);
-        if (added == ERR_IO)
+        if (added == ERR_OVERLOADED)
             vm_raise(L, added, "cannot create a worker: out of file descriptors or threads");
         if (added < 0)
             vm_raise(L, added, "own_worker: %s",

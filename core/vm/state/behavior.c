@@ -68,7 +68,8 @@ int behaviors_add_dir(struct behaviors *b, const char *dir)
 /* --- sources --- */
 
 /* Reads a whole file. Returns ERR_NOBEHAVIOR if the file cannot be opened or read. If it exists, but no
- * descriptor is free, returns ERR_IO, so that a search does not settle on another file with that name. */
+ * descriptor is free, returns ERR_OVERLOADED, so that a search does not settle on another file with that
+ * name. */
 static int read_file(const char *path, uint8_t **data, size_t *len)
 {
     struct buf buf;
@@ -78,7 +79,7 @@ static int read_file(const char *path, uint8_t **data, size_t *len)
     FILE *f = fopen(path, "rb");
     if (!f) {
         bool is_shortage = errno == EMFILE || errno == ENFILE;
-        return is_shortage && access(path, F_OK) == 0 ? ERR_IO : ERR_NOBEHAVIOR;
+        return is_shortage && access(path, F_OK) == 0 ? ERR_OVERLOADED : ERR_NOBEHAVIOR;
     }
 
     buf_init(&buf);

@@ -28,10 +28,7 @@ function M.check_file(path, message)
 end
 
 --- True for the error that `check` raises, and for the error that results when a worker cannot be created.
-local function is_shortage(err)
-  local code = errors.as_table(err).code
-  return code == "overloaded" or code == "io"
-end
+local function is_shortage(err) return errors.as_table(err).code == "overloaded" end
 
 --- Calls `start(...)` until it no longer fails for lack of descriptors, and returns its first two results.
 --- Raises any other error. Sleeps between attempts, because the kernel has no event for a freed descriptor.

@@ -34,6 +34,31 @@ M.groups = { use = function() dozor.groups.join "readers" end }
 
 M.compute = { use = function() expect(dozor.compute("string", "upper", { "a" }), "A") end }
 
+--- Returns a part in which a supervised child calls `use`, and crashes if that raises. The supervisor allows no counted restart.
+local function from_child(use)
+  local behavior = { init = function() return {} end, handle_call = function() return use() or true end }
+  local sup
+
+  local function running_child()
+    local child = deny_absence("", dozor.supervisor.child, sup, "user")
+    return child.status == "running" and dozor.alive(child.pid) and child.pid
+  end
+
+  return {
+    prepare = function()
+      sup = dozor.supervisor.start { restart_intensity = { max_restarts = 0 }, children = { { id = "user", behavior = behavior } } }
+    end,
+    use = function()
+      while not running_child() do dozor.sleep(10) end
+      dozor.call(running_child(), "use", "infinity")
+    end,
+  }
+end
+
+M.child_broadcast = from_child(function() dozor.groups.send("readers", "news") end)
+
+M.child_compute = from_child(M.compute.use)
+
 M.program = {
   use = function()
     dozor.stop(dozor.spawn("program", { { command = "echo up; exec sleep 3600", ready = { line = "up" } } }))

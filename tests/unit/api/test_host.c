@@ -402,7 +402,7 @@ static void log_callback_may_call_the_host_when_a_worker_cannot_be_created(void 
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){3, limit.rlim_max}), 0);
     int err = dz_host_register_selector(f->host, "none", select_none, NULL);
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
-    assert_int_equal(err, ERR_IO);
+    assert_int_equal(err, ERR_OVERLOADED);
     seen_await_text(&f->heard, 1, "cannot create a worker");
 }
 

@@ -386,8 +386,8 @@ static void worker_that_lacks_descriptors_leaks_none(void **state)
     world_start(&world, 1);
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &usual), 0);
 
-    int lowest = lowest_free_descriptor(), result = ERR_IO;
-    for (rlim_t limit = (rlim_t)lowest; result == ERR_IO; limit++) {
+    int lowest = lowest_free_descriptor(), result = ERR_OVERLOADED;
+    for (rlim_t limit = (rlim_t)lowest; result == ERR_OVERLOADED; limit++) {
         assert_int_equal(lowest_free_descriptor(), lowest);
         assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){limit, usual.rlim_max}), 0);
         result = sched_add_worker(&world.sched, RANK_USER);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "base/err.h"
+#include "base/log.h"
 #include "cluster/start_server.h"
 #include "proc/send.h"
 
@@ -179,6 +180,21 @@ static struct pid owner_of(struct globals *g, const struct registration *c, bool
 
 /* --- name conflicts --- */
 
+/* Logs that a process has lost its name and keeps running beside the winner. A supervisor is left out, because
+ * it stops itself and logs that. */
+static void log_running_loser(struct globals *g, const struct registration *c)
+{
+    const struct slot *slot = rt_slot(g->rt, c->pid);
+    if (!slot || slot_is_system(slot))
+        return;
+
+    char name[256], process[PID_TEXT_MAX];
+    snprintf(name, sizeof name, "%.*s", (int)c->name_len, c->name);
+    pid_format(&g->rt->nodes, c->pid, process);
+    log_warn(g->rt->log, "a process has lost its cluster-wide name to another, and is not stopped", "name",
+             name, "process", process, NULL);
+}
+
 /* Sends { type = "name_conflict", name, winner } to a local process that has lost its name. */
 static void notify_loser(struct globals *g, const struct registration *c)
 {
@@ -196,6 +212,8 @@ static void notify_loser(struct globals *g, const struct registration *c)
 
     if (c->is_required)
         start_stop(g->rt, c->pid, REASON_SUPERSEDED);
+    else
+        log_running_loser(g, c);
 }
 
 /* Called for a local registration that lost its name. If the request for that registration is still in

@@ -753,6 +753,9 @@ function supervisor.start_child(sup, child) end
 ---apply from the child's next start, and the rest of a spec when the child moves or its node restarts.
 ---A call without `child` changes neither.
 ---
+---The pid is the one that the supervisor knows. If a child on another node has just exited, your monitor may
+---report that before the supervisor learns of it, so the result can still be the old pid.
+---
 ---Raises the errors of `start_child`, and `child_start_failed` (with `cause`) for a child that is stopped or
 ---pending. Waits.
 ---@param sup dozor.Dest
@@ -904,6 +907,11 @@ local global = {}
 
 ---Gives a process a cluster-wide name. dozor asks every connected node whether the name is free, which takes
 ---at most 1 s. Raises `name_taken` (with `name` and `owner`). Waits.
+---
+---Nodes that are apart, for example while one is frozen, can each register the name. When they meet, one
+---process keeps it. The other receives `{ type = "name_conflict", name = name, winner = pid }` and, unlike in
+---OTP, **keeps running**, so it should exit when it gets that message. The loss is logged. Only a child with
+---`global` in its spec is stopped automatically.
 ---@param name string
 ---@param pid? dozor.Pid default: the calling process
 function global.register(name, pid) end

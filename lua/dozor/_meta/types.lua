@@ -377,7 +377,7 @@ function Flow.queue(supervisor, id) end
 
 ---@class dozor.SpawnOptions
 ---@field name? string registers the process under this name on its node
----@field global? string registers the process under this cluster-wide name
+---@field global? string registers the process under this cluster-wide name, as `dozor.global.register` does
 ---@field link? boolean links the process to the caller before `init` runs
 ---@field monitor? boolean monitors the process; `spawn` then also returns the reference
 ---@field node? string the id of the node to start the process on; the behaviour must be given by name

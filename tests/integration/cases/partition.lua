@@ -144,6 +144,7 @@ local function a_name_on_both_sides(w)
   local told = loser:run("return dozor.call(S.pid, 'pushed')")[1]
   w:equal({ told.type, told.name, told.winner }, { "name_conflict", "leader", winner })
   w:equal(#w:live(), 2, "the loser lives on")
+  w:wait_until(function() return loser:log_text():find "has lost its cluster%-wide name" end, "the loss is logged")
 end
 
 --- Each side of a partition has a child with the same `global`. One counted restart would end its supervisor.

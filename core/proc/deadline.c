@@ -1,5 +1,6 @@
 #include "proc/deadline.h"
 
+#include "base/alloc.h"
 #include "base/err.h"
 #include "proc/send.h"
 
@@ -81,4 +82,77 @@ void deadline_excuse(struct proc *p)
 {
     for (struct msg *m = mailbox_peek(&p->mail); m; m = msg_next(m))
         deadline_excuse_one(m);
+}
+
+/* --- abandoned calls --- */
+
+struct abandoned {
+    struct calls signals;
+    uint32_t sweep_at; /* the number of signals at which those without a queued call are applied */
+};
+
+/* Moves the signals of the calls in this queue to `kept`. Returns the length of the queue. */
+static uint32_t keep_queued(struct calls *signals, struct calls *kept, const struct msg *m)
+{
+    uint32_t length = 0;
+    for (; m; m = msg_next(m), length++) {
+        struct msg *signal = m->kind == MSG_CALL ? calls_remove(signals, m->from, m->ref) : NULL;
+        if (signal)
+            calls_add(kept, signal);
+    }
+    return length;
+}
+
+/* Frees the signals whose calls are no longer queued, and removes those calls from the pending ones. Most such
+ * signals match no pending call, because it has been answered or refused. A sweep reads the whole mailbox, so
+ * the next one is due only after as many new signals as there are messages now. */
+static void sweep(struct proc *p, const struct msg *aside)
+{
+    struct abandoned *a = p->abandoned;
+    struct calls kept = {.last = NULL};
+    uint32_t queued = keep_queued(&a->signals, &kept, mailbox_peek(&p->mail));
+    queued += keep_queued(&a->signals, &kept, aside);
+
+    for (struct msg *signal = calls_take_all(&a->signals), *next; signal; signal = next) {
+        next = msg_next(signal);
+        const struct msg *call = calls_find(&p->calls, signal->from, signal->ref);
+        if (call && call->kind == MSG_CALL)
+            msg_free(calls_remove(&p->calls, signal->from, signal->ref));
+        msg_free(signal);
+    }
+
+    a->signals = kept;
+    a->sweep_at = kept.count + queued + CALLS_LISTED;
+}
+
+void deadline_note_abandoned(struct proc *p, struct msg *signal, const struct msg *aside)
+{
+    bool may_be_queued = mailbox_peek(&p->mail) || aside;
+    if (may_be_queued && !p->abandoned)
+        p->abandoned = mem_zalloc(1, sizeof *p->abandoned);
+    if (!may_be_queued || !p->abandoned) {
+        msg_free(signal);
+        return;
+    }
+
+    /* A running process may be reading one of the calls that a sweep frees. */
+    calls_add(&p->abandoned->signals, signal);
+    if (p->abandoned->signals.count >= p->abandoned->sweep_at && p->state != PROC_RUNNING)
+        sweep(p, aside);
+}
+
+bool deadline_is_abandoned(const struct proc *p, const struct msg *call)
+{
+    return p->abandoned && call->kind == MSG_CALL &&
+           calls_find(&p->abandoned->signals, call->from, call->ref);
+}
+
+void deadline_settle_abandoned(struct proc *p, const struct msg *aside)
+{
+    if (!p->abandoned || mailbox_peek(&p->mail) || aside)
+        return;
+
+    sweep(p, aside);
+    mem_free(p->abandoned);
+    p->abandoned = NULL;
 }

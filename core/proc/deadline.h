@@ -1,7 +1,8 @@
-/* deadline.h - sheds the calls to an address that an overloaded child could not answer in time.
- * Owns:    msg.expires_ms, msg.sheds_ms and msg.queued_ms.
+/* deadline.h - sheds the calls to an address that an overloaded child could not answer in time, and
+ * remembers the callers that have stopped waiting while their calls were queued.
+ * Owns:    msg.expires_ms, msg.sheds_ms and msg.queued_ms; proc.abandoned, and the signals in it.
  * Threads: the thread that owns the message or the process.
- * Fails:   never.
+ * Fails:   never; without memory, an abandoned call looks awaited.
  *
  * A call is not started once its caller has stopped waiting. With that rule alone, an overloaded child would
  * begin each call just before its deadline, and still answer none in time. A call is therefore also refused
@@ -56,5 +57,19 @@ static inline void deadline_excuse_one(struct msg *m)
     if (m->expires_ms)
         m->sheds_ms = m->expires_ms;
 }
+
+/* A CALL_ENDED overtakes the mailbox, and searching the mailbox for each signal would be quadratic under
+ * overload. So a signal that matches no pending call is kept, and is applied once its call cannot be queued any
+ * more. The call is still handled, as in OTP. `aside` is the first message that a handover has set aside, or
+ * NULL. */
+
+/* Takes ownership of such a signal. Keeps at most twice as many as the process had queued messages, plus a
+ * few. */
+void deadline_note_abandoned(struct proc *p, struct msg *signal, const struct msg *aside);
+/* True if the caller of this pending call has stopped waiting. */
+bool deadline_is_abandoned(const struct proc *p, const struct msg *call);
+/* If no message is queued, removes the abandoned calls from the pending ones, and frees all signals. The
+ * process must not be inside a turn. */
+void deadline_settle_abandoned(struct proc *p, const struct msg *aside);
 
 #endif

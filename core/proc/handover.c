@@ -245,12 +245,16 @@ static bool is_urgent(const struct rt *rt, const struct handover *h, const struc
 }
 
 /* True if the process has a pending call that would fail if it exited now. */
-static bool owes_reply(const struct proc *p)
+static bool owes_reply(struct proc *p)
 {
-    const struct msg *m = calls_next(&p->calls, NULL);
-    while (m && m->kind == MSG_CALL && m->activation == ACTIVATION_REPEATABLE)
-        m = calls_next(&p->calls, m);
-    return m != NULL;
+    for (const struct msg *m = calls_next(&p->calls, NULL), *next; m; m = next) {
+        next = calls_next(&p->calls, m);
+        if (deadline_is_abandoned(p, m)) /* removed, so that the next turn does not pass it again */
+            msg_free(calls_remove(&p->calls, m->from, m->ref));
+        else if (m->kind != MSG_CALL || m->activation != ACTIVATION_REPEATABLE)
+            return true;
+    }
+    return false;
 }
 
 /* True if the process must handle `m` now; false if `m` is to be set aside. `is_busy` means that the process

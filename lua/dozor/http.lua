@@ -402,7 +402,10 @@ function M.routes(routes)
       request.params[name] = found[i]
     end
 
-    return finish(statuses, request, from, xpcall(run, with_traceback, route, before, request, state, from))
+    -- `finish` takes a caller that no longer waits for one that the route has answered. That is wrong if the
+    -- caller has left while its call was queued.
+    local caller = from ~= nil and core.awaits(from) and from or nil
+    return finish(statuses, request, caller, xpcall(run, with_traceback, route, before, request, state, from))
   end
 
   http_json.routers[router] = { routes = summaries, statuses = statuses }

@@ -223,6 +223,39 @@ describe("a reply", function()
     dozor.stop(pid)
   end)
 
+  it("is not awaited by a caller that has left while its call was queued", function()
+    local froms, callers, left = {}, {}, 0
+    local pid = dozor.spawn {
+      init = function() return {} end,
+      handle_cast = function() dozor.receive "infinity" end,
+      handle_call = function(i, _, from)
+        if i == "count" then
+          local count = 0
+          for _, each in ipairs(froms) do count = count + (dozor.is_waiting(each.from) and 1 or 0) end
+          return count
+        end
+        table.insert(froms, { i = i, from = from, was_waiting = dozor.is_waiting(from) })
+        return dozor.NOREPLY
+      end,
+    }
+    dozor.cast(pid, "block")
+    for i = 1, 300 do -- a third times out, a third is killed, and a third stays
+      callers[i] = dozor.spawn(function()
+        pcall(dozor.call, pid, i, i % 3 == 0 and 10 or "infinity")
+        left = left + 1
+      end)
+    end
+    wait_until(function() return left == 100 end)
+    for i = 1, 300, 3 do dozor.kill(callers[i]) end
+    wait_until(function() return not dozor.alive(callers[298]) end)
+
+    dozor.send(pid, "go on")
+    equal({ dozor.call(pid, "count"), dozor.call(pid, "count"), #froms }, { 100, 100, 300 })
+    for _, each in ipairs(froms) do equal(each.was_waiting, each.i % 3 == 2) end
+    dozor.kill(pid)
+    wait_until(function() return left == 200 end)
+  end)
+
   it("can be deferred with a new state, until the caller times out or the process ends", function()
     local pid = dozor.spawn {
       init = function() return { deferred = 0 } end,

@@ -5,6 +5,7 @@
 
 #include "base/ascii.h"
 #include "base/err.h"
+#include "proc/deadline.h"
 #include "proc/dependent.h"
 #include "proc/links.h"
 #include "proc/work.h"
@@ -566,7 +567,9 @@ static int awaits(lua_State *L)
     struct ref from;
     if (!vm_to_ref(L, 1, &from))
         return vm_raise_argument(L, "from", "the `from` of a call", 1);
-    lua_pushboolean(L, calls_find(&vm_self(L)->calls, from.owner, from.num) != NULL);
+    const struct proc *p = vm_self(L);
+    const struct msg *call = calls_find(&p->calls, from.owner, from.num);
+    lua_pushboolean(L, call && !deadline_is_abandoned(p, call));
     return 1;
 }
 

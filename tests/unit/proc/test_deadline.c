@@ -107,6 +107,83 @@ static void the_remaining_time_survives_the_wrap_of_32_bits(void **state)
     assert_int_not_equal(deadline_get(&call, now).remaining_ms, 0);
 }
 
+/* --- abandoned calls --- */
+
+#define QUEUED 100u
+
+static const struct pid leaver = {0, 7, 1};
+
+static void leave(struct proc *p, uint64_t ref)
+{
+    deadline_note_abandoned(p, actor_msg(MSG_CALL_ENDED, leaver, PID_NONE, ref, 0), NULL);
+}
+
+static bool has_left(const struct proc *p, uint64_t ref)
+{
+    return deadline_is_abandoned(p, &(struct msg){.kind = MSG_CALL, .from = leaver, .ref = ref});
+}
+
+static void queue_call(struct proc *p, uint64_t ref)
+{
+    mailbox_push(&p->mail, actor_msg(MSG_CALL, leaver, PID_NONE, ref, 0));
+}
+
+static void nothing_is_kept_for_an_empty_mailbox(void **state)
+{
+    (void)state;
+    struct proc p = {.state = PROC_IDLE};
+    leave(&p, 1);
+    assert_null(p.abandoned);
+}
+
+static void only_the_abandoned_calls_stop_being_pending(void **state)
+{
+    (void)state;
+    struct proc p = {.state = PROC_READY};
+    for (uint64_t ref = 1; ref <= QUEUED; ref++)
+        queue_call(&p, ref);
+    for (uint64_t ref = 2; ref <= QUEUED; ref += 2)
+        leave(&p, ref);
+
+    for (struct msg *m; (m = mailbox_pop(&p.mail)) != NULL; deadline_settle_abandoned(&p, NULL)) {
+        assert_int_equal(deadline_is_abandoned(&p, m), m->ref % 2 == 0);
+        calls_add(&p.calls, m);
+    }
+
+    assert_null(p.abandoned);
+    assert_int_equal(p.calls.count, QUEUED / 2);
+    for (uint64_t ref = 1; ref <= QUEUED; ref += 2)
+        msg_free(calls_remove(&p.calls, leaver, ref));
+    assert_int_equal(p.calls.count, 0);
+}
+
+static void a_mailbox_that_never_drains_keeps_few_signals_and_calls(void **state)
+{
+    (void)state;
+    const uint64_t total = 100000, stray = 1000000;
+    struct proc p = {.state = PROC_READY};
+    for (uint64_t ref = 1; ref <= total; ref++) {
+        queue_call(&p, ref);
+        leave(&p, ref);
+        leave(&p, stray + ref);
+        if (ref > QUEUED)
+            calls_add(&p.calls, mailbox_pop(&p.mail));
+        assert_true(has_left(&p, mailbox_peek(&p.mail)->ref));
+        assert_true(p.calls.count <= QUEUED + CALLS_LISTED);
+    }
+
+    uint32_t kept = 0;
+    for (uint64_t ref = 1; ref <= total; ref++)
+        kept += has_left(&p, ref) + has_left(&p, stray + ref);
+    assert_in_range(kept, QUEUED, 2 * (QUEUED + 1) + CALLS_LISTED);
+
+    while (mailbox_peek(&p.mail))
+        calls_add(&p.calls, mailbox_pop(&p.mail));
+    deadline_settle_abandoned(&p, NULL);
+    assert_null(p.abandoned);
+    assert_int_equal(p.calls.count, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -114,6 +191,9 @@ int main(void)
         cmocka_unit_test(a_call_is_not_started_after_its_deadline_or_without_its_caller),
         cmocka_unit_test(an_excused_delay_does_not_count_but_the_deadline_stays),
         cmocka_unit_test(the_remaining_time_survives_the_wrap_of_32_bits),
+        cmocka_unit_test(nothing_is_kept_for_an_empty_mailbox),
+        cmocka_unit_test(only_the_abandoned_calls_stop_being_pending),
+        cmocka_unit_test(a_mailbox_that_never_drains_keeps_few_signals_and_calls),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

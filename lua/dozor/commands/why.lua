@@ -3,6 +3,7 @@
 local core = require "dozor.core"
 local activity = require "dozor.inspect.activity"
 local child_path = require("dozor.runtime.path").join
+local coordinator = require "dozor.routing.coordinator"
 local find = require "dozor.inspect.find"
 local last_id = require("dozor.runtime.path").last
 local messages = require "dozor.inspect.messages"
@@ -198,17 +199,25 @@ local function print_last_exit(out, child, last)
   end
 end
 
---- Warns if the child's node or worker is not responding. The supervisor still lists such a child as running.
-local function print_silence(out, child)
+--- Warns if the child's node or worker is not responding, or if the child depends on a lease that has lapsed.
+--- The supervisor still lists such a child as running.
+local function print_silence(out, child, is_unit)
   for _, node in ipairs(require("dozor.cluster").nodes()) do
     if node.id == child.node and node.status == "suspect" then
       return out("  but %s is not responding    dozor status\n", node.name)
     end
   end
 
-  if not nodes.at_once({ child.pid }, process.info, BUSY_MS)[1] then
-    out "  but its worker is not responding; to see what the worker is running: dozor dump\n"
+  local info, is_busy = nodes.try(process.info, child.pid, BUSY_MS)
+  if is_busy then
+    return out "  but its worker is not responding; to see what the worker is running: dozor dump\n"
   end
+
+  if not (is_unit or info and info.status == "paused") then return end
+  local dest = { name = coordinator.NAME, node = child.node }
+  local ok, status = pcall(process.call, dest, { "status" }, BUSY_MS)
+  local problem = ok and shared_view.lease_problem(shared_view.lease(status))
+  if problem then out("  but %s %s    dozor status\n", text.short(child.node), problem) end
 end
 
 --- Explains the status of a unit that has no process, and what would start the unit.
@@ -281,7 +290,7 @@ local function print_child(out, target, known)
 
   if target.workflow then workflow_view.print(out, target.path, target.workflow) end
   if target.queue then print_messages(out, target.path, target.queue) end
-  if child.pid then print_silence(out, child) end
+  if child.pid then print_silence(out, child, target.unit ~= nil) end
 
   if child.status ~= "running" and child.last_failure ~= nil then print_failure(out, child.last_failure) end
   print_last_exit(out, child, known.runs[1])

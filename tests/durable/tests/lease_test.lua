@@ -52,6 +52,22 @@ test("a node without the store stops its helpers when it loses a node whose leas
   end)
 end)
 
+test("dozor why says that a child is paused while its node cannot renew the lease", function()
+  local function why()
+    local output = ""
+    local function out(form, ...) output = output .. (... and form:format(...) or form) end
+    require("dozor.commands.why").why { words = { "rooms/x" }, options = {}, out = out }
+    return output
+  end
+
+  helper_of_child()
+  assert(not why():find "lease", why())
+  without_leases(function()
+    test.eventually(function() return status_of(dozor.node()).lease.state ~= "valid" end)
+    assert(why():find "running on .*\n  but %S+ cannot renew its lease", why())
+  end)
+end)
+
 test("a node without the store keeps its helpers while nodes join and leave gracefully", function()
   local helper = helper_of_child()
   without_leases(function()

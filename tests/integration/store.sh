@@ -26,6 +26,21 @@ a_shared_file_may_be_in_the_current_directory() {
   [ -s here.db ] || fail "the file is missing"
 }
 
+a_new_agent_finds_the_store_after_a_change_of_directory() {
+  cd "$work" || exit 1
+  mkdir elsewhere
+  write moves.lua <<<'require("dozor.store.client").call("look_up", "count")
+    local count = assert(loadfile "count.lua")
+    assert(require("dozor.uv").chdir "elsewhere")
+    count()'
+  start counting "$dozor" run --store relative moves.lua 1000000
+  host="$started"
+  goes_on counting || fail "it does not count"
+  kill -9 $(agents_of "$host")
+  goes_on counting || fail "it does not continue"
+  [ ! -e elsewhere/relative ] || fail "there is a second store"
+}
+
 a_renewal_does_not_wait_for_the_saves_of_a_shared_file() {
   start renews "$dozor" run --store "shared:$work/busy" "$work/lease.lua" 1
   wait_until 10 says renews "renewed=true" || fail "it has no lease"
@@ -288,6 +303,7 @@ run_tests \
   shared_file_leases_end_with_their_hosts \
   a_shared_file_may_be_in_the_current_directory \
   a_renewal_does_not_wait_for_the_saves_of_a_shared_file \
+  a_new_agent_finds_the_store_after_a_change_of_directory \
   stale_wal_is_not_applied_to_a_backup \
   restore_replaces_the_records_of_a_stopped_host_and_keeps_the_old_ones \
   a_restore_writes_through_no_link \

@@ -75,6 +75,16 @@ end
 ---@return { id: string, identity: string? }?
 function M.expected_id() return runtime_settings.fixed "store_id" end
 
+--- Returns a path that names the same file as at the first call, even if the program has changed its working
+--- directory since. Until it does, the path stays relative, as the user has written it.
+local function anchored(path)
+  if core.simulated or path:find "^/" then return path end
+
+  local current = require("luv").cwd()
+  local first = runtime_settings.fixed("store_cwd", function() return current or false end)
+  return first and first ~= current and first .. "/" .. path or path
+end
+
 ---@return dozor.store.Settings
 function M.settings()
   local settings = { url = M.url(), prefix = core.store_prefix, flush = core.store_flush }
@@ -82,10 +92,10 @@ function M.settings()
   settings.timeline = runtime_settings.get "store_timeline"
   if settings.url then return settings end
 
-  settings.path = (M.shared_file() or M.directory() .. "/" .. M.file_name()) .. ".db"
+  settings.path = anchored((M.shared_file() or M.directory() .. "/" .. M.file_name()) .. ".db")
   settings.shared = M.shared()
   if not settings.shared then
-    settings.path_without_node = M.directory() .. "/" .. script_name() .. ".db"
+    settings.path_without_node = anchored(M.directory() .. "/" .. script_name() .. ".db")
   elseif core.is_clustered() then
     settings.user =
       { id = core.node(), listed = core.configured_nodes and core.unpack(core.configured_nodes) or {} }

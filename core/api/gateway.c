@@ -70,6 +70,11 @@ static size_t address_depth(const char *text)
     return is_segment(at, text + len - 1) ? depth : 0;
 }
 
+bool gateway_is_address(const char *text)
+{
+    return address_depth(text) > 0;
+}
+
 int gateway_check_enqueue(const char *address, const dz_builder *message)
 {
     int err = address_depth(address) == 1 ? dz_builder_error(message) : ERR_ARGUMENT;
@@ -225,7 +230,7 @@ int gateway_message(struct dz_host *host, const struct gateway_request *request,
         log_error(&host->core.log, "cannot call an address: " API_SIZE_RULE(dz_call_options), NULL);
         return ERR_ARGUMENT;
     }
-    if ((request->operation <= GATEWAY_CALL && address_depth(request->to) == 0) ||
+    if ((request->operation <= GATEWAY_CALL && !gateway_is_address(request->to)) ||
         (request->operation > GATEWAY_START_SHARED && !api_is_name(request->to)))
         return ERR_ARGUMENT;
 

@@ -41,6 +41,8 @@ struct gateway_request {
 /* Creates the message for a request, with `to` filled in. The message is a SEND for GATEWAY_SEND and
  * GATEWAY_CAST, and a CALL for all other operations. */
 int gateway_message(struct dz_host *host, const struct gateway_request *request, struct msg **out);
+/* True if the string has the form that dz_address gives it. It may be NULL. */
+bool gateway_is_address(const char *text);
 /* Checks the address and the size of a durable message. Also returns the builder's error. */
 int gateway_check_enqueue(const char *address, const dz_builder *message);
 /* Returns the gateway's pid, or the null pid if the gateway was never started. `host` points to a struct

@@ -25,6 +25,28 @@ struct api_request {
     struct dz_conversion *conversions;
 };
 
+/* Returns the usual cause of an error that prevents a request from being sent, or NULL. */
+static const char *usual_cause(int err)
+{
+    if (err == ERR_FORMAT)
+        return "the builder must contain exactly one value: check the count of each map and array, and call "
+               "dz_builder_clear before you build another value";
+    if (err == ERR_CLOSED)
+        return "the host is not running: call dz_host_start first, and send no request after the host has "
+               "stopped";
+    return NULL;
+}
+
+/* Gives a future the error of a request that was never sent. `message` may be NULL. */
+static void end_unsent(dz_future *future, uint64_t number, int err, const char *message)
+{
+    struct build b = BUILD_EMPTY;
+    error_build(&b, err, message ? message : usual_cause(err));
+    dz_reader error = reader_over(b.buf->data, b.buf->len, NULL, NULL);
+    future_end(future, number, err, build_done(&b) == OK ? &error : NULL);
+    build_fini(&b);
+}
+
 /* Completes and frees the request. A NULL `value` means that the request was never sent. In that case a
  * dz_future still gets the error, but no other callback is called. */
 static void finish(struct api_request *a, int err, const dz_reader *value)
@@ -32,7 +54,9 @@ static void finish(struct api_request *a, int err, const dz_reader *value)
     if (!a)
         return;
 
-    if (a->done == dz_future_done)
+    if (a->done == dz_future_done && !value)
+        end_unsent(a->ctx, a->number, err, NULL);
+    else if (a->done == dz_future_done)
         future_end(a->ctx, a->number, err, value);
     else if (a->done && value)
         a->done(a->ctx, err, value);
@@ -142,12 +166,24 @@ int api_request_check(const dz_host *host, const dz_builder *value, dz_done done
     return OK;
 }
 
-int api_request_refuse(dz_done done, void *ctx, int err)
+static int refuse_because(dz_done done, void *ctx, int err, const char *message)
 {
     /* A refused request is numbered like any other, so that a late reply to an earlier one is discarded. */
     if (done == dz_future_done && ctx)
-        future_end(ctx, future_begin(ctx, NULL), err, NULL);
+        end_unsent(ctx, future_begin(ctx, NULL), err, message);
     return err;
+}
+
+int api_request_refuse(dz_done done, void *ctx, int err)
+{
+    return refuse_because(done, ctx, err, NULL);
+}
+
+/* Like api_request_refuse, for a request to an address. */
+static int refuse_for_address(dz_done done, void *ctx, int err, const char *address)
+{
+    static const char hint[] = "the address must come from dz_address, and has the form \"<@supervisor/id>\"";
+    return refuse_because(done, ctx, err, err == ERR_ARGUMENT && !gateway_is_address(address) ? hint : NULL);
 }
 
 /* Takes ownership of `a` and `m`, even on failure. If either is NULL, returns ERR_NOMEM. */
@@ -206,6 +242,8 @@ int api_request_gateway(dz_host *host, const struct gateway_request *request, en
     struct msg *m;
     int err = api_request_check(host, request->value, done, ctx);
     err = err ? err : gateway_message(host, request, &m);
+    if (err && request->operation == GATEWAY_CALL)
+        return refuse_for_address(done, ctx, err, request->to);
     if (err)
         return api_request_refuse(done, ctx, err);
 
@@ -226,7 +264,7 @@ int dz_host_enqueue(dz_host *host, const char *address, const dz_builder *messag
     dz_call_options options = {.size = sizeof options, .id = id};
     struct gateway_request request = {GATEWAY_ENQUEUE, address, message, timeout_ms, &options, 0};
     int err = id && !api_is_name(id) ? ERR_ARGUMENT : gateway_check_enqueue(address, message);
-    return err ? api_request_refuse(done, ctx, err)
+    return err ? refuse_for_address(done, ctx, err, address)
                : api_request_gateway(host, &request, API_REPLY_PLAIN, done, ctx);
 }
 

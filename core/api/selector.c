@@ -5,6 +5,7 @@
  * Fails:   a selector's error is reported as no_available_node. */
 #include "api/selector.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "api/values.h"
@@ -100,7 +101,8 @@ static bool find(struct dz_host *host, const struct spawn *s, struct c_selector 
     return found;
 }
 
-/* Calls the selector with the spawn's arguments, { nodes, child_id }. Returns true if it chose a node. */
+/* Calls the selector with the spawn's arguments, { nodes, child_id }. Returns true if it chose a node.
+ * Otherwise `out` says why not. */
 static bool choose(struct dz_host *host, const struct c_selector *selector, const struct spawn *s, char *out)
 {
     uint32_t count = 0;
@@ -110,6 +112,7 @@ static bool choose(struct dz_host *host, const struct c_selector *selector, cons
     char child_id[256];
     struct read r;
 
+    snprintf(out, NODE_TEXT_MAX, "the selector was given invalid arguments");
     read_init(&r, s->args, s->args_len);
     if (!s->args || read_array(&r, &count) || count < 2 || read_skip(&r, &nodes, &nodes_len) ||
         read_string(&r, &id, &id_len) || id_len >= sizeof child_id)
@@ -123,7 +126,13 @@ static bool choose(struct dz_host *host, const struct c_selector *selector, cons
     int err = selector->fn(selector->ctx, &reader, child_id, out, NODE_TEXT_MAX);
     conversion_free_all(&conversions);
 
-    return err == 0 && memchr(out, 0, NODE_TEXT_MAX) != NULL;
+    if (err)
+        snprintf(out, NODE_TEXT_MAX, "the selector returned %d instead of 0", err);
+    else if (!memchr(out, 0, NODE_TEXT_MAX))
+        snprintf(out, NODE_TEXT_MAX, "the selector wrote a node id without a terminating zero");
+    else
+        return true;
+    return false;
 }
 
 /* --- a selector runs in a process, because the watchdog monitors only the turns of processes --- */
@@ -136,13 +145,17 @@ struct selection {
     size_t args_len;
 };
 
-/* Replies to the SPAWN with the node id, or with nil if `node` is NULL. */
-static void reply_to_spawn(struct thread *t, struct proc *p, const char *node)
+/* Replies to the SPAWN with `text`, which is a node id or an error message. */
+static void reply_to_spawn(struct thread *t, struct proc *p, bool is_chosen, const char *text)
 {
     struct build b = BUILD_EMPTY;
     struct msg *spawn = calls_remove_kind(&p->calls, MSG_SPAWN);
-    build_cstring(&b, node);
-    proc_send_built_reply(t, p->pid, spawn->from, spawn->ref, &b);
+    if (is_chosen) {
+        build_cstring(&b, text);
+        proc_send_built_reply(t, p->pid, spawn->from, spawn->ref, &b);
+    } else {
+        proc_send_error(t, p->pid, spawn->from, spawn->ref, ERR_NONODE, text);
+    }
     msg_free(spawn);
 }
 
@@ -160,7 +173,7 @@ static void run(struct thread *t, struct proc *p)
         bool chosen = choose(host, &selector, &call, node);
         interrupt_c_end(t->vm);
 
-        reply_to_spawn(t, p, chosen ? node : NULL);
+        reply_to_spawn(t, p, chosen, node);
         process_begin_exit(t, p, t->rt->reasons[REASON_NORMAL], 0);
     }
 

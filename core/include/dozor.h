@@ -494,8 +494,8 @@ typedef void (*dz_done)(void *ctx, int err, const dz_reader *value);
  *     int err = dz_future_wait(future, &value);
  *     dz_future_free(future);
  *
- * If the request cannot be sent, dz_future_wait returns that error. You therefore need to check only the
- * result of dz_future_wait. */
+ * If the request cannot be sent, dz_future_wait returns that error, and its value is a map with `code` and
+ * `message`. You therefore need to check only the result of dz_future_wait. */
 typedef struct dz_future dz_future;
 /* Returns a new future, or NULL when out of memory. Free the future with dz_future_free. Requests and waits
  * with a NULL future fail with out_of_memory. */

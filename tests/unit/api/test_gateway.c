@@ -133,6 +133,36 @@ static void invalid_arguments_are_rejected_immediately(void **state)
     assert_int_equal(dz_host_cast_address(f->host, A, f->b), ERR_CLOSED);
 }
 
+static void expect_refusal(struct hosted *f, const char *address, int code, const char *hint)
+{
+    char text[512];
+    dz_reader error;
+    assert_int_equal(dz_host_call_address(f->host, address, f->b, 1, NULL, dz_future_done, f->future), code);
+    assert_int_equal(dz_future_wait(f->future, &error), code);
+
+    dz_reader_print(&error, text, sizeof text);
+    assert_non_null(strstr(text, hint));
+}
+
+static void a_future_explains_why_its_request_was_not_sent(void **state)
+{
+    struct hosted *f = *state;
+    hosted_value(f, "1");
+    expect_refusal(f, "ledgers/a", ERR_ARGUMENT, "dz_address");
+
+    dz_builder_int(f->b, 2);
+    expect_refusal(f, A, ERR_FORMAT, "dz_builder_clear");
+
+    dz_builder_clear(f->b);
+    dz_builder_map(f->b, 1);
+    expect_refusal(f, A, ERR_FORMAT, "the count of each map");
+
+    hosted_value(f, "1");
+    dz_host_shutdown(f->host, 0);
+    dz_host_wait(f->host);
+    expect_refusal(f, A, ERR_CLOSED, "dz_host_start");
+}
+
 static void a_call_whose_handler_failed_is_not_retried(void **state)
 {
     struct hosted *f = *state;
@@ -277,6 +307,7 @@ int main(void)
         LEDGER_TEST(send_to_an_address_reaches_the_info_callback),
         LEDGER_TEST(call_fails_with_the_same_errors_as_in_lua),
         LEDGER_TEST(invalid_arguments_are_rejected_immediately),
+        LEDGER_TEST(a_future_explains_why_its_request_was_not_sent),
         LEDGER_TEST(a_call_whose_handler_failed_is_not_retried),
         LEDGER_TEST(a_call_with_retry_is_sent_again_when_its_child_is_stopped),
         LEDGER_TEST(a_call_with_an_id_is_sent_again_when_its_child_is_stopped),

@@ -82,6 +82,15 @@ static void invalid_selector_results_fail_with_no_available_node(void **state)
         assert_int_equal(asked.times, (int)i + 1);
         assert_int_equal(dz_host_process_count(f->host), 0);
     }
+
+    char text[1024];
+    dz_reader error;
+    asked.mode = FAILS;
+    int err = dz_host_start_supervisor(f->host, hosted_value(f, spec), dz_future_done, f->future);
+    assert_int_equal(hosted_wait(f, err, &error), ERR_NONODE);
+    dz_reader_print(&error, text, sizeof text);
+    expect_text(text, "the selector returned -1 instead of 0");
+
     asked.mode = FIRST;
     assert_int_equal(hosted_supervise(f, spec, &sup), 0);
 }

@@ -1,7 +1,7 @@
 // overview.js - the default view: problems, supervision trees, the work of the entities, nodes and recent events.
 
 import { h } from './dom.js'
-import { bytes, clock, duration, idOf, list, number, perSecond, plural, rootOf, short, span } from './format.js'
+import { bytes, clock, duration, idOf, labelOf, list, number, perSecond, plural, rootOf, short, span } from './format.js'
 import { childrenOf, forgetChildren, setPeriod, state } from './data.js'
 import { childSign, empty, isSerious, link, loading, longList, nodeMark, problemNote, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
 import { BRIEF_MS, workTable } from './work.js'
@@ -12,7 +12,7 @@ import { BRIEF_MS, workTable } from './work.js'
 const LISTED = { workflows_stuck: 'stuck', workflows_failed: 'failed', workflow_steps_failing: 'failed' }
 
 function problemRow({ code, severity, subject, cause, since, command, path }) {
-  const inside = [sign(severity === 'info' ? 'note' : severity), h('b', {}, subject),
+  const inside = [sign(severity === 'info' ? 'note' : severity), h('b', {}, labelOf(subject)),
     h('span', { class: 'text' }, cause, h('small', {}, `${code} since ${clock(since)}`, h('code', {}, command)))]
   const go = words => h('span', { class: 'go' }, words)
   return h('li', { class: severity }, !path ? h('span', { class: 'row' }, inside)
@@ -175,7 +175,7 @@ function supervisor(tree, below, render, asChild) {
 }
 
 const inactiveRoot = ({ path, status }) => h('div', { key: `/${path}`, class: 'sup', role: 'listitem' },
-  h('div', { class: 'head' }, h('span', { class: 'fold' }), whyLink(path, sign(status), h('b', {}, idOf(path))), h('span', { class: 'what' }, 'not running')),
+  h('div', { class: 'head' }, h('span', { class: 'fold' }), whyLink(path, sign(status), h('b', {}, labelOf(idOf(path)))), h('span', { class: 'what' }, 'not running')),
   h('div', { class: 'remarks' }, problemsOf(path).map(problemNote)))
 
 /** Renders the `inactive` roots, then these supervisors, and all others that have the same roots. */
@@ -241,7 +241,7 @@ export const periodButtons = () => h('div', { class: 'filter', role: 'group', 'a
 function pathOf(subject) {
   const [id, ...rest] = subject.split('/')
   const known = list(state.now?.supervisors).find(tree => tree.id === id)
-  return [known ? known.path : id.replace(/^(sup_\d+)@([^@]+)@.*$/, '$1 on $2'), ...rest].join('/')
+  return [known ? known.path : labelOf(id), ...rest].join('/')
 }
 
 export function eventRow(row, fresh) {

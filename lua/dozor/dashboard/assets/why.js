@@ -1,7 +1,7 @@
 // why.js - the panel for one child, supervisor or process: its state, its history and the available actions.
 
 import { h } from './dom.js'
-import { bytes, clock, duration, list, number, plural, reason, short } from './format.js'
+import { bytes, clock, duration, labelOf, list, number, plural, reason, short } from './format.js'
 import { resource, state } from './data.js'
 import { actionBar, childOffer } from './actions.js'
 import { childSign, link, loading, nodeMark, problemNote, problemsOf, sign, traceLink, whyLink } from './parts.js'
@@ -141,6 +141,6 @@ function contents({ reply, fault }, target) {
 export function panel(target, behind) {
   about.get({ of: target })
   return h('aside', { key: 'why', class: 'panel', 'aria-label': `why ${target}`, tabindex: -1 },
-    h('header', {}, h('h2', {}, about.reply?.found?.path || target), h('a', { href: behind, class: 'close', 'aria-label': 'close', title: 'close (Esc)' }, '×')),
+    h('header', {}, h('h2', {}, labelOf(about.reply?.found?.path || target)), h('a', { href: behind, class: 'close', 'aria-label': 'close', title: 'close (Esc)' }, '×')),
     contents(about, target))
 }

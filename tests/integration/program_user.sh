@@ -220,6 +220,11 @@ LUA
   install -d -m 700 closed && install -d closed/app/open && cp env.lua closed/app && echo 'A=$b' >closed/app/open/app.env
   run 0 env -C closed/app "$dozor" check env.lua
   expect err "app.env cannot be read here: Permission denied"
+
+  # Nor does the reading command keep that directory, which the user could enter through /proc.
+  ln -sf /proc/self/cwd/open/app.env open/app.env
+  run 0 env -C closed/app "$dozor" check "$work/env.lua"
+  expect err "app.env cannot be read here: No such file"
 }
 
 # With a session open, PostgreSQL does not exit on SIGTERM.

@@ -3,18 +3,20 @@
 
 local program_env_file = require "dozor.program.env_file"
 local program_options = require "dozor.program.options"
+local program_user = require "dozor.program.user"
 
 local M = {}
 
 --- Prints at most $3 bytes of the file $2, or the reason why it cannot, and then a line with the exit code.
---- If $1 is another user, the file is opened only after the change to that user, as at the program's start.
---- The path is made absolute, or that user would get past a closed folder above the current one.
+--- If $1 is another user, the script $4 changes to that user first, as at the program's start. That user can
+--- inspect the command, so it must not keep the caller's directory, terminal or open files.
 local READ = [[
-user=$1 file=$2
+user=$1 file=$2 change_user=$4
 case $file in /*) ;; *) file=$(pwd -P)/$file ;; esac
+cd / || exit
 set -- head -c "$3" -- "$file"
 if [ -n "$user" ] && [ "$(id -u -- "$user")" != "$(id -u)" ]; then
-  set -- setpriv --reuid="$user" --regid="$(id -g -- "$user")" --init-groups --inh-caps=-all -- "$@"
+  set -- setsid bash -p -c "$change_user" bash "$user" "$(id -g -- "$user")" "$@"
 fi
 timeout 5 "$@"; printf '\n%d' $?]]
 
@@ -23,9 +25,9 @@ local results = {} -- by user and path; the instances of a program usually share
 local function quoted(word) return "'" .. tostring(word):gsub("'", [['\'']]) .. "'" end
 
 local function check(user, path)
-  local form = "env -i PATH=/usr/bin:/bin sh -c %s sh %s %s %d </dev/null 2>&1"
-  local pipe =
-    assert(io.popen(form:format(quoted(READ), quoted(user), quoted(path), program_env_file.READ_BYTES)))
+  local form = "env -i PATH=/usr/bin:/bin sh -c %s sh %s %s %d %s </dev/null 2>&1"
+  local limit, change_user = program_env_file.READ_BYTES, quoted(program_user.CHANGE_USER)
+  local pipe = assert(io.popen(form:format(quoted(READ), quoted(user), quoted(path), limit, change_user)))
   local output, code = pipe:read("*a"):match "^(.*)\n(%d+)$"
   pipe:close()
 

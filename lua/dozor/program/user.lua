@@ -14,7 +14,7 @@ local KILL_SETGID_SETUID = 0xe0 -- a mask of capabilities(7)
 
 --- A bash script that runs a command as the user $1 with the group $2. It first closes the descriptors that
 --- root has opened without FD_CLOEXEC, as a C library may. sh cannot close a descriptor above 9.
-local CHANGE_USER = [[
+M.CHANGE_USER = [[
 for fd in /proc/self/fd/*; do fd=${fd##*/}; ((fd <= 2)) || exec {fd}>&-; done
 exec /usr/bin/setpriv --reuid="$1" --regid="$2" --init-groups --inh-caps=-all -- "${@:3}"]]
 
@@ -69,7 +69,7 @@ function M.apply_user(o)
     check.fail("user", expected, o.user)
   end
 
-  o.setpriv = { "/bin/bash", "-p", "-c", CHANGE_USER, "bash", name, gid }
+  o.setpriv = { "/bin/bash", "-p", "-c", M.CHANGE_USER, "bash", name, gid }
   check_change_of_user(o)
 end
 

@@ -3,7 +3,7 @@
 local parse = require("dozor.program.env_file").parse
 
 describe("env_file", function()
-  it("reads assignments, comments and quotes, and expands nothing", function()
+  it("reads assignments, comments and quotes", function()
     local lines = {
       "\239\187\191# a comment",
       "",
@@ -19,11 +19,19 @@ describe("env_file", function()
     equal(parse(table.concat(lines, "\n")), { A = "last", B = "two words", C = [[$x \n # y]], D = "one\ntwo", E = "", F = "a=b$" })
   end)
 
+  it("expands a name that an earlier line has set, within a limit", function()
+    equal(parse [[A='$x'
+      B="${A}/y"
+      C=${B}${A}
+      D='${A}']], { A = "$x", B = "$x/y", C = "$x/y$x", D = "${A}" })
+    contains(select(2, parse("A=x\n" .. ("A=${A}${A}\n"):rep(100))), "expands to more than")
+  end)
+
   it("refuses what readers disagree about, by its line's number and without its text", function()
     local PROBLEMS = {
-      ["A=dummy$HOME"] = "not expanded",
-      ['A="dummy${x}"'] = "not expanded",
-      ["A=dummy$1"] = "not expanded",
+      ["A=dummy$HOME"] = "earlier line",
+      ['A="dummy${x}"'] = "earlier line",
+      ["A=dummy$1"] = "earlier line",
       ["A=dummy\\n"] = "backslash",
       ["A=dummy#x"] = "comment",
       ["A=`dummy`"] = "not run",

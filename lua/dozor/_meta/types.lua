@@ -918,7 +918,8 @@ function Flow.queue(supervisor, id) end
 ---@field env? table<string, string|false>
 ---**Experimental.**
 ---A file of `NAME=value` lines, relative to `cwd`. It is read at every start with the rights of the program's
----user, and `env` overrides it. Nothing is expanded. An unreadable or invalid file raises `bad_argument`.
+---user, and `env` overrides it. Only `${NAME}` of an earlier line is expanded. An unreadable or invalid file
+---raises `bad_argument`.
 ---@field env_file? string
 ---**Experimental.**
 ---Runs the program as this user, with the user's primary and supplementary groups and none of the node's.

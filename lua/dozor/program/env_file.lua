@@ -1,8 +1,8 @@
 --- env_file.lua - reads and parses the file of a program's option `env_file`.
 ---
 --- systemd, sh and the dotenv libraries disagree about `$`, `\` and `#`, so a line whose meaning would depend
---- on the reader is an error. An error names the line and never quotes it, because any part of it may be a
---- secret.
+--- on the reader is an error. The exception is ${NAME} for a name that the file has already set, which nobody
+--- writes by accident. An error names the line and never quotes it, because any part of it may be a secret.
 
 local dozor = require "dozor"
 local program_launch = require "dozor.program.launch"
@@ -12,16 +12,27 @@ local M = {}
 local MAX_BYTES = 131072 -- Linux's limit for one variable
 M.READ_BYTES = MAX_BYTES + 1 -- enough to notice that a file is too large
 local BYTE_ORDER_MARK = "\239\187\191"
+local REFERENCE = "%${([%w_]+)}"
 local ADVICE = "; write the value out, or put it in single quotes to keep it literally"
 
 -- ------------------------------------------------------------------------------------------------ parsing --
 
 local function trim(text) return text:sub(text:find "[^ \t]" or #text + 1):match "^.*[^ \t]" or "" end
 
---- Returns the problem of a value that is not in single quotes, if it has one.
-local function ambiguity_of(value)
-  if value:find "%$[%w_{(]" then return "variables are not expanded" .. ADVICE end
-  if value:find "\\" then return "a backslash is not an escape" .. ADVICE end
+--- Returns a value that is not in single quotes with its references replaced, or nil and its problem.
+local function expand(value, file)
+  -- A placeholder stands for each known name, so that the checks do not apply to the inserted text.
+  local unexpanded = value:gsub(REFERENCE, function(name)
+    file.inserted_bytes = file.inserted_bytes + #(file.variables[name] or "")
+    return file.variables[name] and "x"
+  end)
+
+  if unexpanded:find "%$[%w_{(]" then return nil, "only ${NAME} of an earlier line is expanded" .. ADVICE end
+  if unexpanded:find "\\" then return nil, "a backslash is not an escape" .. ADVICE end
+  if file.inserted_bytes > MAX_BYTES then
+    return nil, ("it expands to more than %d bytes"):format(MAX_BYTES)
+  end
+  return (value:gsub(REFERENCE, file.variables))
 end
 
 --- Reads an unquoted value that begins at `at`. Returns the value, the position of the next line, and the
@@ -33,7 +44,7 @@ local function read_bare(text, at)
 
   if value:find "#" then return nil, nil, "# may begin a comment" .. ADVICE end
   if value:find "^`" then return nil, nil, "commands are not run" .. ADVICE end
-  return value, after, ambiguity_of(value)
+  return value, after
 end
 
 --- Like `read_bare`, for a value that begins with a quote. It may span lines.
@@ -44,14 +55,13 @@ local function read_quoted(text, at)
 
   local value = text:sub(at + 1, closing_at - 1)
   local rest, after = text:match("^([^\n]*)\n()", closing_at + 1)
-  local problem = quote == '"' and ambiguity_of(value) or nil
-  if not (problem or rest:find "^[ \t]*$" or rest:find "^[ \t]+#") then problem = "text follows the quote" end
-  return value, after, problem
+  if rest:find "^[ \t]*$" or rest:find "^[ \t]+#" then return value, after end
+  return nil, nil, value:find "\\$" and "a backslash does not escape a quote" or "text follows the quote"
 end
 
---- Reads a blank line, a comment, or an assignment into `variables`. Returns the next position, and the
---- problem, if there is one.
-local function read_entry(text, at, variables)
+--- Reads a blank line, a comment, or an assignment into `file.variables`. Returns the next position, and
+--- the problem, if there is one.
+local function read_entry(text, at, file)
   local after_blank = text:match("^[ \t]*\n()", at) or text:match("^[ \t]*#[^\n]*\n()", at)
   if after_blank then return after_blank end
 
@@ -61,7 +71,12 @@ local function read_entry(text, at, variables)
 
   local quote_at = text:match("^[ \t]*()['\"]", value_at)
   local value, after, problem = (quote_at and read_quoted or read_bare)(text, quote_at or value_at)
-  variables[name] = value
+  local is_literal = quote_at and text:sub(quote_at, quote_at) == "'"
+  if value and not is_literal then
+    value, problem = expand(value, file)
+  end
+
+  file.variables[name] = value
   return after, problem
 end
 
@@ -73,16 +88,16 @@ function M.parse(text)
   if text:find "%z" then return nil, "it is not a text file" end
   text = text:gsub("^" .. BYTE_ORDER_MARK, ""):gsub("\r\n", "\n") .. "\n"
 
-  local variables, at = {}, 1
+  local file, at = { variables = {}, inserted_bytes = 0 }, 1
   while at <= #text do
-    local after, problem = read_entry(text, at, variables)
+    local after, problem = read_entry(text, at, file)
     if problem then
       local _, lines_before = text:sub(1, at - 1):gsub("\n", "")
       return nil, ("line %d: %s"):format(lines_before + 1, problem)
     end
     at = assert(after)
   end
-  return variables
+  return file.variables
 end
 
 -- ------------------------------------------------------------------------------------------------ reading --

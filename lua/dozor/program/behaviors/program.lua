@@ -36,8 +36,9 @@
 ---
 --- env_file is one path, relative to cwd. It is read with the rights of the program's user, and env overrides
 --- it. Each line is NAME=value, optionally after "export", or a comment that begins with #. A value in quotes
---- may span lines. Nothing is expanded, so a value with $NAME or a backslash needs single quotes, and one
---- with # needs quotes. Any other line, or more than 128 KiB, fails the start with bad_argument.
+--- may span lines. Only ${NAME} of an earlier line is expanded. A value with another $NAME or a backslash
+--- needs single quotes, and one with # needs quotes. Any other line, or more than 128 KiB, fails the start
+--- with bad_argument.
 ---
 --- With user, the program has that user's primary and supplementary groups, and none of the node's. HOME,
 --- USER, LOGNAME and SHELL are set as by systemd's User=, unless env gives them. The start fails with

@@ -33,6 +33,7 @@ describe("env_file", function()
       ['A="dummy${x}"'] = "earlier line",
       ["A=dummy$1"] = "earlier line",
       ["A=dummy\\n"] = "backslash",
+      ["OPTIND=dummy"] = "number",
       ["A=dummy#x"] = "comment",
       ["A=`dummy`"] = "not run",
       ["A='dummy"] = "not closed",

@@ -76,6 +76,10 @@ local function read_entry(text, at, file)
     value, problem = expand(value, file)
   end
 
+  -- sh starts every program. It would exit with a message that quotes the value.
+  local breaks_shell = name == "OPTIND" and value and not (value:find "^%d+$" and #value < 10)
+  if breaks_shell then return nil, "OPTIND must be a small number, because sh uses it" end
+
   file.variables[name] = value
   return after, problem
 end

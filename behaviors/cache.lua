@@ -122,10 +122,14 @@ local function apply(state, msg)
   return result
 end
 
-function M.init(options)
+local function check_options(options)
   options = check.options("options", options, { "max_entries", "ttl_ms", "sweep_ms" })
   if options.max_entries ~= nil then check.positive("max_entries", options.max_entries) end
+  lifetime(options.ttl_ms)
+end
 
+M.init = dozor.behaviors.checked(check_options, function(options)
+  options = options or {}
   local head = {}
   head.next = head
   head.prev = head
@@ -144,7 +148,7 @@ function M.init(options)
 
   dozor.send_after(state.sweep_ms, dozor.self(), SWEEP)
   return state
-end
+end)
 
 function M.handle_call(msg, state)
   if msg == "stats" then

@@ -44,9 +44,12 @@ local tcp_server = assert(dozor.behaviors.get "tcp_server")
 
 local M = { version = 1 }
 
-function M.init(options)
-  return { listener = listener.start(options, { framing = "http", idle_timeout_ms = 60000 }) }
-end
+local DEFAULTS = { framing = "http", idle_timeout_ms = 60000 }
+
+M.init = dozor.behaviors.checked(
+  function(options) listener.check(options, DEFAULTS) end,
+  function(options) return { listener = listener.start(options, DEFAULTS) } end
+)
 
 M.handle_call = tcp_server.handle_call
 M.terminate = tcp_server.terminate

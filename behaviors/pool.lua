@@ -24,11 +24,12 @@
 --- replaced. If the replacement fails to start, the pool logs the failure and retries. The delay between
 --- attempts doubles from 100 ms up to 5 s.
 
+local dozor = require "dozor"
 local pool = require "dozor.pool"
 
 return {
   version = 1,
-  init = pool.init,
+  init = dozor.behaviors.checked(pool.check, pool.init),
   handle_call = pool.handle_call,
   handle_cast = pool.handle_cast,
   handle_info = pool.handle_info,

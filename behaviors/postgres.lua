@@ -103,18 +103,26 @@ function M.handle_call(msg, state, from)
   return pool.handle_call(msg, state, from)
 end
 
-function M.init(options)
+local function pool_options(options)
   options = check.options("options", options, { "url", "size", "timeout_ms", "max_queue" })
   local timeout_ms = options.timeout_ms or 30000
   check.positive("timeout_ms", timeout_ms)
-  return pool.init {
+  return {
     behavior = member,
-    args = { options.url, timeout_ms, dozor.self() },
+    args = { options.url, timeout_ms },
     size = options.size,
     max_queue = options.max_queue,
     queue_timeout_ms = timeout_ms,
   }
 end
+
+local function check_options(options) pool.check(pool_options(options)) end
+
+M.init = dozor.behaviors.checked(check_options, function(options)
+  options = pool_options(options)
+  options.args[3] = dozor.self()
+  return pool.init(options)
+end)
 
 -- ------------------------------------------------------------------------------------------------ clients --
 

@@ -45,7 +45,10 @@ local listener = dozor.listener
 
 local M = { version = 1 }
 
-function M.init(options) return { listener = listener.start(options) } end
+M.init = dozor.behaviors.checked(
+  function(options) listener.check(options) end,
+  function(options) return { listener = listener.start(options) } end
+)
 
 function M.handle_call(msg, state)
   if msg == "stats" then return dozor.call(state.listener, "stats") end

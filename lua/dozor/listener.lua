@@ -51,7 +51,6 @@ end
 
 --- Validates the behaviour, and returns the worker on which its processes must run, or 0 for any worker.
 local function thread_of(behavior)
-  if type(behavior) ~= "string" then check.fail("behavior", "a behaviour name", behavior) end
   local kind, thread = core.behavior_find(behavior)
   if kind == "table" then return thread end
 
@@ -72,18 +71,16 @@ local function check_args(args)
   end
 end
 
---- Checks the option `tls`, and adds its paths to `o` as C strings. No error quotes a value, which may be a
---- private key instead of its path.
-local function add_tls_paths(o)
-  if type(o.tls) ~= "table" then check.fail_secret("tls", "a table with cert and key", o.tls) end
-  check.options("tls", o.tls, TLS_FILES)
+--- No error quotes a value, which may be a private key instead of its path.
+local function check_tls(tls)
+  if type(tls) ~= "table" then check.fail_secret("tls", "a table with cert and key", tls) end
+  check.options("tls", tls, TLS_FILES)
 
   for _, name in ipairs(TLS_FILES) do
-    local path = o.tls[name]
+    local path = tls[name]
     if path ~= nil or name ~= "client_ca" then
       local is_path = type(path) == "string" and path:find "^%C+$" and not path:find "%-%-%-%-%-BEGIN"
       if not is_path then check.fail_secret("tls." .. name, "the path of a PEM file", path) end
-      o["tls_" .. name] = project_path.resolve(assert(path)) .. "\0"
     end
   end
 end
@@ -98,18 +95,15 @@ end
 
 function simulated.handle_call(_, stats) return stats end
 
---- Starts a listener that is linked to the calling process. If the socket cannot be opened, raises the
---- operating system's error, such as `address_in_use`. An unusable file of `tls` raises `invalid_config`.
----@param options dozor.TcpServerOptions
----@param defaults table?
----@return dozor.Pid
-function M.start(options, defaults)
+--- Runs the checks that do not depend on the machine. Returns the options with their defaults filled in.
+local function complete(options, defaults)
   check.options("options", options, KNOWN)
   local o = util.merge({ host = "127.0.0.1", framing = "lines", args = {} }, LIMITS)
   util.merge(o, defaults)
   util.merge(o, options)
   if o.host == "localhost" then o.host = "127.0.0.1" end
 
+  if o.tls ~= nil then check_tls(o.tls) end -- first, or an absent port would hide a misspelt key
   if type(o.host) ~= "string" or not o.host:find "^[%x.:]+$" then
     check.fail("host", "an IP address of this machine", o.host)
   end
@@ -118,12 +112,31 @@ function M.start(options, defaults)
   end
   if not FRAMINGS[o.framing] then check.fail("framing", '"lines", "json", "length" or "raw"', o.framing) end
   check_args(o.args)
-  if o.tls ~= nil then add_tls_paths(o) end
   if o.trust_trace_context ~= nil and (o.framing ~= "http" or type(o.trust_trace_context) ~= "boolean") then
     check.fail("trust_trace_context", "true or false, for an HTTP server", o.trust_trace_context)
   end
   for name in pairs(LIMITS) do
     o[name] = check_limit(name, o[name])
+  end
+  if type(o.behavior) ~= "string" then check.fail("behavior", "a behaviour name", o.behavior) end
+  return o
+end
+
+--- Raises the `bad_argument` of `start`, as far as that needs no file, socket or behaviour.
+---@param options dozor.TcpServerOptions
+---@param defaults table?
+function M.check(options, defaults) complete(options, defaults) end
+
+--- Starts a listener that is linked to the calling process. If the socket cannot be opened, raises the
+--- operating system's error, such as `address_in_use`. An unusable file of `tls` raises `invalid_config`.
+---@param options dozor.TcpServerOptions
+---@param defaults table?
+---@return dozor.Pid
+function M.start(options, defaults)
+  local o = complete(options, defaults)
+  for _, name in ipairs(TLS_FILES) do
+    local path = o.tls and o.tls[name]
+    o["tls_" .. name] = path and project_path.resolve(path) .. "\0" -- a C string
   end
 
   local thread = thread_of(o.behavior)

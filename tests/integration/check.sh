@@ -2,6 +2,7 @@
 # check.sh DOZOR - the names in a cluster config are resolved before any node starts.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+sources="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")"
 cd "$work" || exit 1
 port="$(free_port 2)"
 
@@ -436,38 +437,114 @@ an_unknown_option_of_a_program_is_reported() {
   local file
   for file in app/behaviors/tools.lua app/cluster.lua; do
     run 1 "$dozor" check "$file"
-    expect err "children[1].supervisor.children[1].args[1]: unknown key 'usr'; the valid keys are command, cwd, env, env_file, user,"
-    expect err "args[1].alive: unknown key 'retries'; the valid keys are http, port,"
+    expect err "children[1].supervisor.children[1].args: options: unknown key 'usr'; did you mean 'user'?"
   done
-  expect err "supervisors[2]: children[1].args[1]: unknown key 'usr'"
+  expect err "supervisors[2]: children[1].args: options: unknown key 'usr'"
+
+  config "supervisors = { one { behavior = 'program', args = { { command = os.getenv 'UNSET', alive = { port = 1, retries = 3 } } } } }"
+  run 1 "$dozor" check app/cluster.lua
+  expect err "args: alive: unknown key 'retries'; the valid keys are http, port,"
 
   local option
   for option in 'stop_signal = "SIGTERM"' 'max_memory_mb = "512M"'; do
     config "supervisors = { one { behavior = 'program', args = { { command = 'x', $option } } } }"
     run 1 "$dozor" check app/cluster.lua
-    expect err "children[1].args[1]: ${option%% *}"
+    expect err "children[1].args: ${option%% *}"
   done
 
   # The variable may be set on the node's machine.
-  for option in 'alive = { command = { "x", os.getenv "UNSET", "y" } }' 'ready = { port = os.getenv "UNSET" }'; do
+  for option in 'alive = { command = { "x", os.getenv "UNSET", "y" } }' 'ready = { port = os.getenv "UNSET" }' \
+    'ready = { http = ("http://%s:80"):format(os.getenv "UNSET") }' 'ready = { port = tonumber(os.getenv "UNSET" or 0) }'; do
     config "supervisors = { one { behavior = 'program', args = { { command = 'x', $option } } } }"
     run 0 "$dozor" check app/cluster.lua
-    expect err "children[1].args[1]: ${option%% *}"
+    expect err "children[1].args: ${option%% *}"
   done
 
   # The executable, the folder and the user need to exist only on the node's machine.
   config "supervisors = { one { behavior = 'program', args = { { command = { '/no/such' }, cwd = '/no/such', user = 'no-such', env = { A = 1 } } } } }"
   accepted
-  local name
-  for name in cache groups http_server pool postgres tcp_server; do
-    config "supervisors = { one { behavior = '$name', args = { {} } } }"
-    accepted
-  done
 
   write app/behaviors/program.lua <<<'return { init = function() return {} end }'
   config "supervisors = { one { $child } }"
   accepted
   run 0 "$dozor" check app/behaviors/tools.lua
+}
+
+# For each built-in behaviour: a misspelt option and the right name, or nothing if it takes no options.
+declare -A MISSPELT=(
+  [cache]="max_entrys max_entries" [dashboard]="read_kye read_key" [dns_discovery]="evry_ms every_ms" [groups]=""
+  [http_server]="behaviour behavior" [metrics]="" [pool]="sise size" [postgres]="uri url" [program]="comand command"
+  [tcp_server]="max_pendng max_pending"
+)
+
+every_built_in_behaviour_refuses_a_misspelt_option() {
+  project
+  local file name wrong right
+  for file in "$sources"/behaviors/*.lua "$sources"/lua/dozor/*/behaviors/*.lua; do
+    name="$(basename "$file" .lua)"
+    [ -v "MISSPELT[$name]" ] || fail "MISSPELT lacks the behaviour $name"
+    read -r wrong right <<<"${MISSPELT[$name]}"
+    if [ -z "$wrong" ]; then
+      grep -qF 'function M.init()' "$file" || fail "$name takes arguments"
+      continue
+    fi
+
+    config "supervisors = { one { behavior = '$name', args = { { $wrong = 1 } } } }"
+    run 1 "$dozor" check app/cluster.lua
+    expect err "children[1].args: options: unknown key '$wrong'; did you mean '$right'?"
+  done
+}
+
+the_args_of_members_and_handlers_are_examined() {
+  project
+  local outer
+  for outer in "pool program comand" "http_server dashboard read_kye"; do
+    # shellcheck disable=SC2086 # three words
+    set -- $outer
+    config "supervisors = { one { behavior = '$1', args = { { behavior = '$2', args = { { $3 = 'x' } } } } } }"
+    run 1 "$dozor" check app/cluster.lua
+    expect err "children[1].args[1].args: options: unknown key '$3'"
+  done
+
+  config "supervisors = { one { behavior = 'pool', args = { { behavior = 'program', args = { { command = os.getenv 'UNSET' } } } } } }"
+  accepted "supervisors[1]: children[1].args[1].args: command must be"
+}
+
+every_checked_behaviour_has_its_args_examined() {
+  project
+  write app/behaviors/gauge.lua <<<'local dozor = require "dozor"
+    local function check_args(options) dozor.check.positive("limit", dozor.check.options("options", options, { "limit" }).limit) end
+    return { init = dozor.behaviors.checked(check_args, function() error "init has run" end) }'
+  local name
+  for name in cache dns_discovery gauge http_server pool postgres tcp_server; do
+    config "supervisors = { one { behavior = '$name', args = { { colour = 1 } } } }"
+    run 1 "$dozor" check app/cluster.lua
+    expect err "children[1].args: options: unknown key 'colour'"
+
+    # The variables may be set on the node's machine.
+    config "supervisors = { one { behavior = '$name', args = { {} } } }"
+    run 0 "$dozor" check app/cluster.lua
+    config "supervisors = { { child_template = { behavior = '$name', args = {} } } }"
+    accepted
+  done
+
+  config "supervisors = { one { behavior = 'pool', args = { { behavior = 'gauge', args = { { limit = -1 } } } } } }"
+  run 1 "$dozor" check app/cluster.lua
+  expect err "children[1].args[1].args: limit must be"
+
+  config "supervisors = { one { behavior = 'http_server', args = { { behavior = 'meter', tls = { certfile = 'a' } } } } }"
+  run 1 "$dozor" check app/cluster.lua
+  expect err "args: tls: unknown key 'certfile'"
+  config "supervisors = { one { behavior = 'http_server', args = { { port = 1, behavior = 'meter', tls = { cert = '/no/a', key = '/no/b' } } } } }"
+  accepted
+
+  # A copy of a behaviour that has its own init takes other arguments.
+  write app/behaviors/web.lua <<<'local M = {}
+    for key, value in pairs(require("dozor").behaviors.get "http_server") do M[key] = value end
+    function M.init() return {} end
+    return M'
+  config "supervisors = { one { behavior = 'web', args = { { colour = 1 } } } }"
+  accepted
 }
 
 a_module_may_forbid_new_globals() {
@@ -482,6 +559,9 @@ a_module_may_forbid_new_globals() {
 run_tests \
   a_module_may_forbid_new_globals \
   an_unknown_option_of_a_program_is_reported \
+  every_built_in_behaviour_refuses_a_misspelt_option \
+  the_args_of_members_and_handlers_are_examined \
+  every_checked_behaviour_has_its_args_examined \
   an_idle_timeout_for_subtrees_gets_a_warning \
   a_shutdown_timeout_that_the_host_cuts_short_gets_a_warning \
   a_similar_spelling_only_words_a_hint \

@@ -55,6 +55,43 @@ reloads_nothing() { reload && expect out "nothing has changed"; }
 has_history() { [ "$(grep -oE '(started|stopped) [a-z0-9]+ on' "$work/up.log" | cut -d ' ' -f 1,2 | xargs)" = "$1" ]; }
 history_is() { wait_until 5 has_history "$1" || fail "the children's history is not: $1"; }
 
+a_misspelt_option_of_a_server_changes_nothing() {
+  begin
+  write behaviors/page.lua <<<'return { init = function() return {} end, handle_call = function() return "hello" end }'
+  write behaviors/site.lua <<<'return function(options)
+    options.port, options.behavior = 0, "page"
+    return { name = "site", children = { { id = "web", behavior = "http_server", args = { options } } } }
+  end'
+  config "supervisors = { sup('n', step 'n'), { 'site', { max_pending = 8 } } }"
+  up "started n"
+
+  config "supervisors = { sup('n', step('m', 'n')), { 'site', { max_pendng = 9 } } }"
+  reload 2 --dry-run
+  reload 2
+  expect err "nothing was changed"
+  expect err "children[1].args: options: unknown key 'max_pendng'; did you mean 'max_pending'?"
+
+  local pool="{ id = 'p', behavior = 'pool', args = { { behavior = 'cache', args = { { ttl = 1 } } } } }"
+  config "supervisors = { sup('n', step('m', 'n'), { id = 'sub', supervisor = sup(nil, $pool) }), { 'site', { max_pending = 8 } } }"
+  reload 2
+  expect err "children[2].supervisor.children[1].args[1].args: options: unknown key 'ttl'"
+  history_is "started n"
+}
+
+invalid_args_of_a_child_that_is_not_started_do_not_prevent_a_reload() {
+  begin
+  write behaviors/nowhere.lua <<<'return function() end'
+  config "supervisors = { sup('n', step 'n') }"
+  up "started n"
+
+  local bad="behavior = 'cache', args = { { ttl = 1 } }"
+  config "supervisors = { sup('n', step('m', 'n')), { name = 't', child_template = { $bad } } },
+    shared_supervisors = { sup('s', { id = 'far', node_selector = { where = { site = 'far' } }, $bad },
+      { id = 'unplaced', node_selector = 'nowhere', $bad }) }"
+  reload
+  history_is "started n stopped n started m"
+}
+
 entries_are_matched_by_name_then_by_spec_then_by_position() {
   begin
   config "supervisors = { sup('n', step 'n'), { 'one', 'o' }, sup(nil, step 'p', step 'q'), sup('old', step 'old') }"
@@ -573,6 +610,8 @@ run_tests entries_are_matched_by_name_then_by_spec_then_by_position \
   a_named_spec_under_a_template_restarts_and_is_undone \
   the_functions_of_a_spec_outlive_the_reload \
   errors_and_settings_of_running_nodes_change_nothing \
+  a_misspelt_option_of_a_server_changes_nothing \
+  invalid_args_of_a_child_that_is_not_started_do_not_prevent_a_reload \
   the_plan_shows_both_halves_of_a_replaced_supervisor \
   a_failed_addition_is_undone_and_nothing_is_removed \
   shared_supervisors_are_added_changed_and_removed \

@@ -629,6 +629,18 @@ function behaviors.register(name, what) end
 ---@return table|function|nil
 function behaviors.get(name) end
 
+---**Experimental.**
+---Returns an `init` that calls `check_args` and then `init`, both with its arguments. `dozor check` and a
+---reload also call `check_args` with the `args` of each child spec, before anything starts. It may then run
+---without a host and on another machine, so it must examine only its arguments, and must not wait. A child is
+---refused if `check_args` raises the `bad_argument` of `dozor.check` about a key or a value. An absent or
+---empty value may come from a variable that only the node has, so `dozor check` only warns of it, as of any
+---other error.
+---@param check_args fun(...: any)
+---@param init fun(...: any): any
+---@return fun(...: any): any
+function behaviors.checked(check_args, init) end
+
 ---Returns true if there is a behaviour or spec with this name.
 ---@param name string
 ---@return boolean
@@ -1390,6 +1402,12 @@ dozor.listener = {}
 ---@param defaults? table default values, in place of the built-in ones, for options that the user omitted
 ---@return dozor.Pid
 function dozor.listener.start(options, defaults) end
+
+---Raises `bad_argument` as `start` would, but needs no host, file, socket or behaviour. Use it with
+---`dozor.behaviors.checked`.
+---@param options dozor.TcpServerOptions
+---@param defaults? table
+function dozor.listener.check(options, defaults) end
 
 ---Stops accepting connections, and waits until the requests in progress have been answered and all
 ---connections have ended. If the caller is killed while waiting, the remaining connections are closed. This

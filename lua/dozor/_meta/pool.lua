@@ -38,6 +38,12 @@ function M.stats(pool) end
 ---@return table state the state to pass to the four callbacks below
 function M.init(options) end
 
+---Raises `bad_argument` as `init` would, but needs no host. Use it with `dozor.behaviors.checked`.
+---
+---**Experimental.**
+---@param options dozor.PoolOptions
+function M.check(options) end
+
 ---Forwards the call to a free member, or queues the call if all members are busy.
 ---
 ---**Experimental.**

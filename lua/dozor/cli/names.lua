@@ -292,6 +292,23 @@ local function is_starting(node) return node.is_starting end
 
 local RUNS_BEHAVIOR = util.set_of { "http_server", "tcp_server", "pool" }
 
+local function loaded_behavior(name)
+  if node_files.is_found(name) then return node_files.loaded(name) end
+  return behaviors.built_in(name)
+end
+
+--- Checks a child's `args`. A behaviour's check may be user code, so it runs as the node's files do.
+local function check_args(child, field, node)
+  local is_template = field:find "child_template$" ~= nil
+  local ok, problem = node_files.attempt(
+    node,
+    function() return specs.check_args(child, loaded_behavior, is_template) end
+  )
+  if not (ok and problem) then return end
+
+  report(problem.is_certain and "child_error" or "warning", field .. "." .. problem.field, problem.text)
+end
+
 local check_spec, walk
 
 --- Checks what a child names. `hosts` are the nodes that can run it, and `is_placed` is true if its selector
@@ -350,12 +367,8 @@ local function check_child(child, field, scope, hosts, is_placed)
     check_spec(value, use.field, inner, path)
   end)
 
-  if not request.is_start and not node_files.is_found(name) then
-    specs.find_bad_options(child, field, function(at, text, is_uncertain)
-      local severity = is_uncertain and "warning" or "child_error"
-      report(severity, at, text)
-    end)
-  end
+  -- A reload checks the args on the nodes themselves, and a start does so in `init`.
+  if not request.is_start then check_args(child, field, hosts[1] or nodes[1]) end
 
   -- A reload refuses a broken env_file, because its undo could not start the program either. A node's start
   -- needs no check, because only that program fails.

@@ -6,7 +6,7 @@ local check = dozor.check
 
 local M = {}
 
-M.KNOWN = {
+local KNOWN = {
   "command",
   "cwd",
   "env",
@@ -20,8 +20,8 @@ M.KNOWN = {
   "log_level",
   "output",
 }
-M.KNOWN.ready = { "line", "exit", "http", "port", "host", "command", "interval_ms", "timeout_ms" }
-M.KNOWN.alive = { "http", "port", "host", "command", "interval_ms", "timeout_ms", "failures" }
+local READY_KEYS = { "line", "exit", "http", "port", "host", "command", "interval_ms", "timeout_ms" }
+local ALIVE_KEYS = { "http", "port", "host", "command", "interval_ms", "timeout_ms", "failures" }
 
 local LEVELS = { debug = true, info = true, warn = true, error = true }
 M.ALIVE_DEFAULTS = { interval_ms = 10000, timeout_ms = 5000, failures = 3 }
@@ -97,8 +97,6 @@ end
 
 --- Returns the only one of `kinds` that is a field of the option `ready` or `alive`.
 local function kind_of(argument, option, kinds)
-  check.options(argument, option, M.KNOWN[argument] --[[@as string[] ]])
-
   local found = {}
   for _, kind in ipairs(kinds) do
     if option[kind] ~= nil then found[#found + 1] = kind end
@@ -156,9 +154,13 @@ end
 
 --- Runs the checks that do not depend on the machine. Returns the options with their defaults filled in.
 function M.check_options(options)
-  check.options("options", options, M.KNOWN)
+  check.options("options", options, KNOWN)
   local o =
     M.with_defaults(options, { cwd = ".", stop_signal = "sigterm", log_level = "info", output = "log" })
+
+  -- The keys come first, or a value that is absent under `dozor check` would hide a misspelt one.
+  check.options("ready", o.ready, READY_KEYS)
+  check.options("alive", o.alive, ALIVE_KEYS)
 
   check_command("command", o.command)
   if type(o.cwd) ~= "string" or o.cwd == "" then check.fail("cwd", "an existing directory", o.cwd) end

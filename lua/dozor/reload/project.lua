@@ -43,6 +43,7 @@ local M = {}
 ---@field path? string
 ---@field is_shared? boolean
 ---@field is_joined? boolean a new shared supervisor that other nodes run already
+---@field bad_args? table<string, string> by path below the supervisor, why a child of `spec` cannot start
 ---@field is_begun? boolean a step has been applied to it
 --- Why the supervisor is not running: it is waiting for a node, or has run and exited. The field is nil if
 --- the supervisor is running, or if the reload starts it.
@@ -114,26 +115,57 @@ end
 
 -- --------------------------------------------------------------------------------------------- evaluating --
 
---- Loads the behaviours that this node may have to run for a spec, and raises the first error.
+--- Returns a child's path below the root of its spec.
+---@param entry dozor.runtime.SpecEntry
+local function relative_path(entry)
+  local id = tostring(entry.child.id)
+  return entry.parent and paths.join(relative_path(entry.parent), id) or paths.escape(id)
+end
+
+local BUILT_IN_SELECTORS =
+  util.set_of { "local_first", "local", "round_robin", "least_loaded", "random", "hash" }
+
+--- True if a user's selector places the child or an ancestor. It may choose no node, so that nothing starts.
+---@param entry dozor.runtime.SpecEntry
+local function has_custom_selector(entry)
+  local selector = entry.child.node_selector or entry.spec.node_selector
+  if type(selector) == "table" then selector = selector.by end
+
+  if selector and not BUILT_IN_SELECTORS[selector] then return true end
+  return entry.parent ~= nil and has_custom_selector(entry.parent)
+end
+
+--- Loads the behaviours that this node may have to run for a spec, and raises the first error. Returns the
+--- value of `bad_args` for the spec's target.
 local function load_behaviors(spec)
-  local node, loaded = cluster.nodes()[1], {}
+  local node, loaded, bad_args = cluster.nodes()[1], {}, {}
 
   local function get(name)
     loaded[name] = loaded[name] or behaviors.get(name) or true
     return loaded[name]
   end
 
-  specs.each_child(spec, function(entry)
-    local name = entry.child.behavior or entry.child.supervisor
-    if entry.definition or type(name) ~= "string" then return end
+  local function may_run_here(entry)
+    local selector = entry.child.node_selector or entry.spec.node_selector
+    if node and not expected_nodes.allows(selector, node) then return false end
+    return not entry.parent or may_run_here(entry.parent)
+  end
 
-    while entry do
-      local selector = entry.child.node_selector or entry.spec.node_selector
-      if node and not expected_nodes.allows(selector, node) then return end
-      entry = entry.parent
+  specs.each_child(spec, function(entry)
+    if not may_run_here(entry) then return end
+
+    local name = entry.child.behavior or entry.child.supervisor
+    if not entry.definition and type(name) == "string" then
+      get(name) -- raises the error that `each_child` has ignored
     end
-    get(name) -- raises the error that `each_child` has ignored
+
+    if entry.is_template or has_custom_selector(entry) then return end
+    local problem = specs.check_args(entry.child, get)
+    if problem and problem.is_certain and not problem.is_in_handler then
+      bad_args[relative_path(entry)] = ("%s.%s: %s"):format(entry.field, problem.field, problem.text)
+    end
   end, get)
+  return bad_args
 end
 
 --- Evaluates the spec `given` with the candidate code, and stores the result in the target. Returns an error
@@ -142,7 +174,7 @@ local function evaluate(reading, target, given)
   local ok, err = pcall(code.evaluate, reading, function()
     local spec, spec_name = start_order.spec_of(given)
     specs.prepare(spec, spec_name)
-    load_behaviors(spec)
+    target.bad_args = load_behaviors(spec)
     target.spec, target.spec_name, target.name = spec, spec_name, specs.flatten(spec).name
   end)
   if not ok then return ("%s: %s"):format(error_location(target), message_of(err)) end
@@ -547,6 +579,27 @@ local function stops_of(path, root)
   return changes
 end
 
+--- Raises if the changes would start a child whose `args` are invalid. A child that the reload does not start
+--- is no obstacle, because the rest of the cluster can run without it.
+---@param path string the path of the target's supervisor
+local function refuse_bad_args(target, path, changes)
+  if not next(target.bad_args or {}) then return end
+
+  local is_started = {}
+  for _, change in ipairs(changes) do
+    local is_start = change.action == "start" or change.action == "restart"
+    if is_start and change.id and not change.pending then is_started[change.path] = true end
+  end
+
+  for _, child in ipairs(util.sorted_keys(target.bad_args)) do
+    local ancestor = path .. "/" .. child ---@type string?
+    while ancestor do
+      if is_started[ancestor] then error(target.bad_args[child], 0) end
+      ancestor = paths.parent_of(ancestor)
+    end
+  end
+end
+
 local function plan_target(p, target, step, outdated)
   if target.old and not target.entry then
     step.action, step.changes = "remove", stops_of(step.path, target.root)
@@ -558,6 +611,11 @@ local function plan_target(p, target, step, outdated)
   else
     step.changes =
       request(target, { spec = target.spec, outdated = outdated, release = p.release, dry_run = true })
+  end
+
+  refuse_bad_args(target, step.path, step.changes)
+  for _, nested in ipairs(p.nested) do
+    refuse_bad_args(nested, nested.path, step.changes)
   end
 end
 

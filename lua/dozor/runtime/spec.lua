@@ -4,7 +4,6 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
-local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -215,48 +214,65 @@ function M.each_child(spec, visit_child, get, parent)
   enter(spec.child_template, "child_template", true)
 end
 
---- Reports each key of `options` that is not in the list `known`. If an option is itself a table of options,
---- `known[key]` lists the valid keys of that table, which is checked recursively.
-local function find_unknown_keys(options, known, field, report)
-  if type(options) ~= "table" then return end
-  for key, value in pairs(options) do
-    if not util.contains(known, key) then
-      local name, text = tostring(key), "unknown key '%s'; the valid keys are %s%s"
-      report(field, text:format(name, table.concat(known, ", "), spelling.hint(name, known)))
-    elseif known[key] then
-      find_unknown_keys(value, known[key], field .. "." .. key, report)
-    end
-  end
+-- --------------------------------------------------------------------------------------------------- args --
+
+--- How `dozor.check` describes the values that often stand in for an unset variable or a missing file, and
+--- the values that it does not show.
+local MAY_BE_UNSET =
+  util.set_of { "no value", "false", "0", '""', "a table", "a string", "a string (not shown)" }
+
+--- The options that are often built from several variables, so that any value may be incomplete.
+local MAY_BE_PARTIAL = util.set_of { "command", "ready", "alive", "stop_command", "args" }
+
+--- The built-in behaviours whose options `behavior` and `args` describe the processes that they start.
+local ROLES = { pool = "member", http_server = "handler", tcp_server = "handler" }
+
+--- True if a check's error would also be raised on a machine that has other variables and files.
+local function is_certain(err)
+  if type(err) ~= "table" or err.code ~= "bad_argument" or err.got == nil then return false end
+  if tostring(err.message):find(": unknown key '", 1, true) then return true end
+
+  local got, option = tostring(err.got), tostring(err.argument):match "^[%w_]*"
+  local mentions_nil = got:find "%f[%w]nil%f[%W]" -- a list with a gap, or a result of string.format
+  return not (MAY_BE_UNSET[got] or mentions_nil or MAY_BE_PARTIAL[option])
 end
 
---- Reports each unknown option of a child. If all options are known, reports the first invalid one. Does
---- nothing unless the child has a built-in behaviour with the field `option_checks`.
----
---- `is_uncertain` is true if the error may be due to a nil element in the option. The config may take that
---- element from an environment variable which is set only on the node's machine, so the option may be valid
---- there.
+---@class dozor.runtime.ArgsProblem
+---@field field string relative to the child, such as "args"
+---@field text string
+---@field is_certain boolean false if a variable that is set only on the node's machine may explain it
+---@field is_in_handler? boolean the child is a server that would start, and only its handlers are affected
+
+--- Returns the first problem in a child's `args`, if its `init` is from `dozor.behaviors.checked`. Also
+--- checks the `args` that a pool gives to its members, and a server to its handlers.
 ---@param child table
----@param field string the child's place in its spec
----@param report fun(field: string, text: string, is_uncertain?: boolean)
-function M.find_bad_options(child, field, report)
-  if type(child.behavior) ~= "string" or type(child.args) ~= "table" then return end
-  local kind, _, path = core.behavior_find(child.behavior)
-  local checks = kind == "file" and path:find "^=" and behaviors.get(child.behavior).option_checks
-  local options, has_unknown_key = child.args[1], false
-  if not checks or type(options) ~= "table" then return end
+---@param get fun(name: string): any returns a behaviour; if it raises, that behaviour is not checked
+---@param is_template? boolean further arguments may follow, so absent ones are no problem
+---@return dozor.runtime.ArgsProblem?
+function M.check_args(child, get, is_template)
+  if type(child.args) ~= "table" then return nil end
+  local behavior = definition_of(child, get, {})
+  local check_args = type(behavior) == "table" and behaviors.arg_checks[behavior.init]
+  if not check_args then return nil end
 
-  field = field .. ".args[1]"
-  find_unknown_keys(options, checks.known, field, function(...)
-    has_unknown_key = true
-    report(...)
-  end)
-  if has_unknown_key then return end
+  local problem
+  local ok, err = pcall(check_args, unpack(child.args, 1, table.maxn(child.args)))
+  if not ok and is_certain(err) then
+    return { field = "args", text = errors.reason_text(err), is_certain = true }
+  elseif not ok and not is_template then
+    problem = { field = "args", text = errors.reason_text(err), is_certain = false }
+  end
 
-  local ok, err = pcall(checks.check, options) ---@type boolean, any
-  if ok then return end
+  local role, options = ROLES[child.behavior], child.args[1]
+  if not role or type(options) ~= "table" then return problem end
 
-  local option = tostring(err.argument):match "^[%w_]*"
-  report(field, errors.reason_text(err), checks.with_required_parts[option])
+  -- A handler gets its connection as a further argument.
+  local inner = M.check_args({ behavior = options.behavior, args = options.args }, get, role == "handler")
+  if not inner then return problem end
+
+  inner.field = "args[1]." .. inner.field
+  inner.is_in_handler = inner.is_in_handler or role == "handler"
+  return inner.is_certain and inner or problem or inner
 end
 
 -- ---------------------------------------------------------------------------------------------- preparing --

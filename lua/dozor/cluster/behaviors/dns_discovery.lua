@@ -71,8 +71,7 @@ local function keep_discovering(name, every_ms)
 end
 
 --- The lookups run in a linked process, so that a stop never waits for a name server.
-function M.init(options)
-  check_options(options)
+M.init = dozor.behaviors.checked(check_options, function(options)
   if core.simulated then return {} end
 
   if dozor.cluster.status() == "stopped" then
@@ -83,7 +82,7 @@ function M.init(options)
 
   local every_ms = options.every_ms or DEFAULT_EVERY_MS
   return { resolver = dozor.spawn(keep_discovering, { options.name, every_ms }, { link = true }) }
-end
+end)
 
 function M.terminate(_, state)
   if state.resolver then dozor.stop(state.resolver) end

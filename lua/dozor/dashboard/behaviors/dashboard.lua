@@ -155,11 +155,17 @@ local api = dozor.http.routes {
   end,
 }
 
+--- Lets `dozor check` find a misspelt option. A call with a connection ignores unknown keys, as in 1.0.0.
+local function check_options(options, connection)
+  local has_connection = connection or type(options) == "table" and options.pid
+  if not has_connection then dozor.check.options("options", options, { "key", "read_key", "server" }) end
+end
+
 ---@param options? { key?: string, read_key?: string, server?: dozor.Pid } the nodes record probe results
 ---   (pulse.lua) until the process `server` exits or, by default, until this node stops
-function M.init(options, connection)
+local function init(options, connection)
   -- Without `args`, the connection is the only argument.
-  if not connection then return M.init({}, options) end
+  if not connection then return init({}, options) end
 
   options = options or {}
   if options.key ~= nil then dozor.check.text("key", options.key) end
@@ -172,6 +178,8 @@ function M.init(options, connection)
     connection = connection.pid,
   }
 end
+
+M.init = dozor.behaviors.checked(check_options, init)
 
 function M.handle_call(request, state)
   if type(request) == "string" or not request.path then return end -- ignore WebSocket input

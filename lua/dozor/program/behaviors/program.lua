@@ -120,15 +120,6 @@ local M = { version = 1 }
 local CHECK_ENV_FILE_MS = 4500 -- shorter than inspect/env_files.lua waits for the reply
 local FAILED_START_PRINTER_MS = 1000
 
---- Lets `dozor check` validate the options; the field is not public. `with_required_parts` lists the options
---- that become invalid if one of their elements is nil, as from an unset variable. An error in one of these
---- options is reported only as a warning.
-M.option_checks = {
-  known = program_options.KNOWN,
-  check = program_options.check_options,
-  with_required_parts = { command = true, ready = true, alive = true, stop_command = true },
-}
-
 --- Ends this process, whose `terminate` stops the program. The time limit is enforced here, because a kill of
 --- this process would replace the exit reason.
 local function fail(program, reason, kill_after_ms)
@@ -181,7 +172,7 @@ local function finish_output(program, timeout_ms)
   end
 end
 
-function M.init(options)
+local function init(options)
   local o = program_options.check_options(options)
   o.cwd = dozor.resolve_path(o.cwd)
   if program_family.IS_SIMULATED then return simulate(o.ready) end
@@ -215,6 +206,8 @@ function M.init(options)
   program_probes.start_watchers(program, o)
   return program
 end
+
+M.init = dozor.behaviors.checked(program_options.check_options, init)
 
 --- True while the main process is the shell of a string command, which may still replace itself with `exec`.
 local function is_behind_shell(program)

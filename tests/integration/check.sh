@@ -547,6 +547,17 @@ every_checked_behaviour_has_its_args_examined() {
   accepted
 }
 
+an_entity_needs_a_shared_supervisor() {
+  project
+  write app/behaviors/lot.lua <<<'return require("dozor").entity { bids = 0 }'
+  config "supervisors = { { name = 'lots', child_template = { behavior = 'lot' } } }"
+  run 1 "$dozor" check app/cluster.lua
+  expect err "supervisors[1]: child_template.behavior: 'lot' is an entity or a workflow"
+
+  config "shared_supervisors = { { name = 'lots', child_template = { behavior = 'lot' } } }"
+  accepted
+}
+
 a_module_may_forbid_new_globals() {
   project
   write app/behaviors/strict.lua <<<'setmetatable(_G, { __newindex = function(_, name) error("undeclared " .. name) end })
@@ -562,6 +573,7 @@ run_tests \
   every_built_in_behaviour_refuses_a_misspelt_option \
   the_args_of_members_and_handlers_are_examined \
   every_checked_behaviour_has_its_args_examined \
+  an_entity_needs_a_shared_supervisor \
   an_idle_timeout_for_subtrees_gets_a_warning \
   a_shutdown_timeout_that_the_host_cuts_short_gets_a_warning \
   a_similar_spelling_only_words_a_hint \

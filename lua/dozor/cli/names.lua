@@ -33,6 +33,7 @@ local M = {}
 ---@field follows_code? boolean node_files.has_unseen_code, when the spec is read
 ---@field is_shared? boolean
 ---@field is_template? boolean the supervisor starts only on demand
+---@field is_in_options? boolean a server or a pool starts the process, so it is no supervisor's child
 ---@field is_nested? boolean the spec is a child's, so one node that can read it is enough
 ---@field enclosing table<string, boolean> by path, the files that have led to the spec
 
@@ -291,6 +292,8 @@ end
 local function is_starting(node) return node.is_starting end
 
 local RUNS_BEHAVIOR = util.set_of { "http_server", "tcp_server", "pool" }
+local NEEDS_SHARED = "'%s' is an entity or a workflow, which cannot start under an ordinary supervisor; "
+  .. "list its spec in shared_supervisors"
 
 local function loaded_behavior(name)
   if node_files.is_found(name) then return node_files.loaded(name) end
@@ -341,6 +344,7 @@ local function check_child(child, field, scope, hosts, is_placed)
   local options = list(list(child.args)[1])
   if key == "behavior" and RUNS_BEHAVIOR[name] and type(options.behavior) == "string" then
     local later = util.merge({}, scope)
+    later.is_in_options = true
     if name ~= "pool" then later.is_template = true end
     check_child({ behavior = options.behavior }, field .. ".args[1]", later, hosts, is_placed)
   end
@@ -356,7 +360,10 @@ local function check_child(child, field, scope, hosts, is_placed)
       if value == nil then return end
     elseif key == "behavior" and not behaviors.is_spec(value) then
       local ok, err = pcall(behaviors.assert_behavior, path, value) ---@type boolean, any
-      if not ok then report("child_error", use.field, err.message) end
+      if not ok then return report("child_error", use.field, err.message) end
+
+      local is_misplaced = rawget(value, behaviors.ENTITY) and not (scope.is_shared or scope.is_in_options)
+      if is_misplaced then report("child_error", use.field, NEEDS_SHARED:format(name)) end
       return
     elseif scope.enclosing[path] then
       if inner.is_template then return end -- its children start only on demand

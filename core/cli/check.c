@@ -134,7 +134,9 @@ static int check_config(struct plugins *plugins, const char *path, const struct 
     if (err)
         code = cli_fail(EXIT_FAILED, "%s", err_text(err));
 
-    code = code ? code : node_config_check(path, &up, NULL, SECRET_ADVISED);
+    char variable[CLI_VARIABLE_MAX];
+    enum secret_rule rule = cli_variable("--secret-file", variable) ? SECRET_OPTIONAL : SECRET_ADVISED;
+    code = code ? code : node_config_check(path, &up, NULL, rule);
     code |= check_config_supervisors(&(struct config_check){.path = path, .value = value, .up = &up});
     code |= cli_check_files(path, &up, NULL);
 

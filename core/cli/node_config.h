@@ -11,7 +11,7 @@
 enum secret_rule {
     SECRET_REQUIRED, /* an error, because the node is about to start */
     SECRET_ADVISED,  /* a warning, because --secret-file may give it later */
-    SECRET_OPTIONAL, /* nothing, because the network is simulated */
+    SECRET_OPTIONAL, /* nothing, because the network is simulated, or DOZOR_SECRET_FILE is set */
 };
 
 /* Writes the config's host options, overridden by the node's own. */

@@ -558,6 +558,13 @@ an_entity_needs_a_shared_supervisor() {
   accepted
 }
 
+a_secret_may_come_from_the_environment() {
+  project
+  write app/cluster.lua <<<'return { nodes = { { id = "a@10.0.0.1:4369" } } }'
+  DOZOR_SECRET_FILE="" accepted "nodes[1] needs a secret"
+  DOZOR_SECRET_FILE=/run/secrets/dozor accepted
+}
+
 a_module_may_forbid_new_globals() {
   project
   write app/behaviors/strict.lua <<<'setmetatable(_G, { __newindex = function(_, name) error("undeclared " .. name) end })
@@ -574,6 +581,7 @@ run_tests \
   the_args_of_members_and_handlers_are_examined \
   every_checked_behaviour_has_its_args_examined \
   an_entity_needs_a_shared_supervisor \
+  a_secret_may_come_from_the_environment \
   an_idle_timeout_for_subtrees_gets_a_warning \
   a_shutdown_timeout_that_the_host_cuts_short_gets_a_warning \
   a_similar_spelling_only_words_a_hint \

@@ -23,6 +23,9 @@
 --- ends, even by a kill, the members are stopped, and the pool's exit waits for them. A member that ends is
 --- replaced. If the replacement fails to start, the pool logs the failure and retries. The delay between
 --- attempts doubles from 100 ms up to 5 s.
+---
+--- A pool stops its members one after another. Each gets what is left of the pool's shutdown_timeout_ms, or
+--- 5 s if that is longer or the pool's limit is "infinity".
 
 local dozor = require "dozor"
 local pool = require "dozor.pool"

@@ -241,6 +241,20 @@ describe("pool", function()
     equal({ expect_message(), expect_message() }, { "terminated", "terminated" })
   end)
 
+  it("gives its members its own time to stop", function()
+    local options = { behavior = "pool_member", args = { dozor.self() }, size = 1 }
+    local child = { id = "pool", behavior = "pool", args = { options }, shutdown_timeout_ms = 3600000 }
+    local supervisor = dozor.supervisor.start { children = { child } }
+    ask(dozor.supervisor.child(supervisor, "pool").pid, 1, "infinity")
+    local began = next_with "began"
+
+    dozor.spawn(function() dozor.stop(supervisor) end)
+    dozor.sleep(3000) -- by default, a stop interrupts the call after 2.5 s
+    finish(began)
+    equal(expect_message(), "terminated")
+    wait_until(function() return not dozor.alive(supervisor) end)
+  end)
+
   it("ends its members when it is killed", function()
     local pid = start { size = 2 }
     ask(pid, 1)

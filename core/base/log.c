@@ -13,7 +13,7 @@
 
 #include "base/assert.h"
 #include "base/buf.h"
-#include "base/log_queue.h"
+#include "base/line_queue.h"
 #include "base/utf8.h"
 
 #define MAX_FIELDS      24
@@ -317,7 +317,7 @@ int log_format_text(struct buf *out, const char *text, const struct log_field *f
 static void write_out(const struct log_fd *to, const uint8_t *data, size_t len)
 {
     if (to->queue) {
-        log_queue_push(to->queue, data, len);
+        line_queue_push(to->queue, data, len);
         return;
     }
 
@@ -357,7 +357,7 @@ static void write_line(struct log_fd *to, enum log_level level, const char *text
 static void report_dropped(struct log_fd *to)
 {
     char count[24];
-    size_t dropped = to->queue ? log_queue_take_dropped(to->queue) : 0;
+    size_t dropped = to->queue ? line_queue_take_dropped(to->queue) : 0;
     if (!dropped)
         return;
 
@@ -377,7 +377,7 @@ static void fd_sink(void *ctx, enum log_level level, const char *text, const str
 void log_fd_end(struct log_fd *to)
 {
     if (to->queue)
-        log_queue_make_room(to->queue);
+        line_queue_make_room(to->queue);
     report_dropped(to);
 }
 

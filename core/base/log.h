@@ -16,7 +16,7 @@
 
 #define LOG_NODE_MAX 328 /* bytes of a node id, with its terminating zero */
 
-struct log_queue;
+struct line_queue;
 
 enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR, LOG_OFF };
 
@@ -43,9 +43,9 @@ struct log_fd {
     int json;      /* write one JSON object per line instead of text */
     bool terminal; /* set by log_init_fd; the environment variables NO_COLOR and CLICOLOR_FORCE override it */
     const struct env *env;
-    struct log_queue *queue; /* if NULL, the calling thread writes the line itself */
-    pthread_mutex_t lock;    /* guards `node` */
-    char node[LOG_NODE_MAX]; /* see log_fd_set_node */
+    struct line_queue *queue; /* if NULL, the calling thread writes the line itself */
+    pthread_mutex_t lock;     /* guards `node` */
+    char node[LOG_NODE_MAX];  /* see log_fd_set_node */
 };
 /* Ends each later line with the field `node`, which names its writer. */
 void log_fd_set_node(struct log_fd *to, const char *node);

@@ -10,7 +10,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
-#include "base/log_queue.h"
+#include "base/line_queue.h"
 #include "cluster/cluster.h"
 #include "host/events.h"
 #include "host/service.h"
@@ -90,7 +90,7 @@ static int init_log(struct host *host, const struct host_setup *setup)
     }
 
     log_init_fd(&host->log, &host->log_to, level);
-    host->log_to.queue = log_queue_new(setup->log_fd);
+    host->log_to.queue = line_queue_new(setup->log_fd);
     return host->log_to.queue ? OK : ERR_NOMEM;
 }
 
@@ -110,7 +110,7 @@ void host_flush_log(struct host *host)
     if (!host->log_to.queue)
         return;
     log_fd_end(&host->log_to);
-    log_queue_wait(host->log_to.queue, LOG_END_MS);
+    line_queue_wait(host->log_to.queue, LOG_END_MS);
 }
 
 /* --- callbacks for the process layer (proc/rt.h) --- */
@@ -646,7 +646,7 @@ static void fini_base(struct host *host)
 
     pthread_cond_destroy(&host->changed);
     pthread_mutex_destroy(&host->lock);
-    log_queue_delete(host->log_to.queue, LOG_END_MS);
+    line_queue_delete(host->log_to.queue, LOG_END_MS);
     if (!host->driven)
         pthread_key_delete(host->inside);
 }

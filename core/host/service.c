@@ -8,7 +8,7 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
-#include "base/log_queue.h"
+#include "base/line_queue.h"
 #include "cluster/cluster.h"
 #include "dozor.h"
 #include "host/cluster.h"
@@ -386,7 +386,7 @@ static int log_lines(struct service_parts *host, struct service_request *q)
     if (read_int(&q->value, &after) || after < 0)
         after = 0;
     if (host->log)
-        (void)log_queue_read(host->log, (uint64_t)after, &text, &total);
+        (void)line_queue_read(host->log, (uint64_t)after, &text, &total);
 
     build_map(&q->reply, 2);
     build_key(&q->reply, "text");

@@ -10,7 +10,7 @@ struct driver;
 struct host_cluster;
 struct host_shutdown;
 struct listeners;
-struct log_queue;
+struct line_queue;
 struct requests;
 struct sched;
 
@@ -22,9 +22,9 @@ struct service_parts {
     struct host_cluster *cluster;
     struct host_shutdown *shutdown;
     struct listeners *listeners;
-    struct log_queue *log; /* NULL: log lines go to the embedding program's callback */
-    uint64_t started_ns;   /* when the host started */
-    uint64_t expect_nodes; /* the host's option; 0 if it is not set */
+    struct line_queue *log; /* NULL: log lines go to the embedding program's callback */
+    uint64_t started_ns;    /* when the host started */
+    uint64_t expect_nodes;  /* the host's option; 0 if it is not set */
 };
 
 /* Creates the service process and sets rt->system. Must be called on the system thread. */

@@ -10,7 +10,7 @@
 #include <semaphore.h>
 #include "base/err.h"
 #include "files.h"
-#include "base/log_queue.h"
+#include "base/line_queue.h"
 #include "api/api.h"
 #include "api/values.h"
 #include "proc/request.h"
@@ -345,7 +345,7 @@ static inline const char *hosted_text(struct hosted *f, const dz_reader *value, 
 static inline const char *hosted_log(struct hosted *f)
 {
     if (f->host)
-        log_queue_wait(f->host->core.log_to.queue, time_limit_ms());
+        line_queue_wait(f->host->core.log_to.queue, time_limit_ms());
     return files_all_of(f->log, f->logged, sizeof f->logged);
 }
 

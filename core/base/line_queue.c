@@ -1,5 +1,5 @@
 /* The queue has two buffers: `waiting` is filled while the writer thread writes `written`. */
-#include "base/log_queue.h"
+#include "base/line_queue.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -16,7 +16,7 @@
 #define NOTE_BYTES    512u /* room for the line that reports the number of dropped lines */
 #define LOOK_EVERY_MS 100  /* how often a blocked writer checks whether the queue was abandoned */
 
-struct log_queue {
+struct line_queue {
     int fd;
     pthread_t thread;
     pthread_mutex_t lock;
@@ -29,15 +29,15 @@ struct log_queue {
     size_t dropped;
     bool has_thread;
     bool writing;
-    bool late;      /* log_queue_wait has timed out */
+    bool late;      /* line_queue_wait has timed out */
     bool closing;   /* the writer thread exits once everything is written */
     bool abandoned; /* the writer thread is detached, and must free the queue */
 };
 
-struct log_queue *log_queue_new(int fd)
+struct line_queue *line_queue_new(int fd)
 {
     pthread_condattr_t attributes;
-    struct log_queue *q = mem_zalloc(1, sizeof *q);
+    struct line_queue *q = mem_zalloc(1, sizeof *q);
     if (!q)
         return NULL;
 
@@ -45,7 +45,7 @@ struct log_queue *log_queue_new(int fd)
     buf_init(&q->waiting);
     buf_init(&q->written);
     buf_init(&q->retained);
-    q->waiting.limit = q->written.limit = LOG_QUEUE_BYTES;
+    q->waiting.limit = q->written.limit = LINE_QUEUE_BYTES;
 
     pthread_mutex_init(&q->lock, NULL);
     pthread_condattr_init(&attributes);
@@ -55,7 +55,7 @@ struct log_queue *log_queue_new(int fd)
     return q;
 }
 
-static void free_queue(struct log_queue *q)
+static void free_queue(struct line_queue *q)
 {
     buf_fini(&q->waiting);
     buf_fini(&q->written);
@@ -65,7 +65,7 @@ static void free_queue(struct log_queue *q)
     mem_free(q);
 }
 
-static bool is_abandoned(struct log_queue *q)
+static bool is_abandoned(struct line_queue *q)
 {
     pthread_mutex_lock(&q->lock);
     bool abandoned = q->abandoned;
@@ -74,7 +74,7 @@ static bool is_abandoned(struct log_queue *q)
 }
 
 /* Writing stops once the queue is abandoned, because the descriptor may then be closed and reused. */
-static void write_out(struct log_queue *q)
+static void write_out(struct line_queue *q)
 {
     const uint8_t *at = q->written.data;
     size_t left = q->written.len;
@@ -92,7 +92,7 @@ static void write_out(struct log_queue *q)
 static void *run(void *arg)
 {
     SIGNAL_STACK(NULL);
-    struct log_queue *q = arg;
+    struct line_queue *q = arg;
 
     pthread_mutex_lock(&q->lock);
     for (;;) {
@@ -123,7 +123,7 @@ static void *run(void *arg)
 }
 
 /* The log thread blocks all signals except those of faults (signal_stack.h). */
-static void start_thread(struct log_queue *q)
+static void start_thread(struct line_queue *q)
 {
     sigset_t all, old;
     sigfillset(&all);
@@ -133,14 +133,14 @@ static void start_thread(struct log_queue *q)
 }
 
 /* Fallback when the writer thread cannot be created: writes as much as possible without blocking. */
-static void write_without_thread(struct log_queue *q)
+static void write_without_thread(struct line_queue *q)
 {
     ssize_t n = output_try(q->fd, q->waiting.data, q->waiting.len);
     if (n > 0)
         buf_consume(&q->waiting, (size_t)n);
 }
 
-static void retain(struct log_queue *q, const void *line, size_t len)
+static void retain(struct line_queue *q, const void *line, size_t len)
 {
     if (q->retained.len > 2 * LOG_KEPT_BYTES) {
         const uint8_t *end =
@@ -154,7 +154,7 @@ static void retain(struct log_queue *q, const void *line, size_t len)
     q->total += len;
 }
 
-int log_queue_read(struct log_queue *q, uint64_t after, struct buf *out, uint64_t *total)
+int line_queue_read(struct line_queue *q, uint64_t after, struct buf *out, uint64_t *total)
 {
     pthread_mutex_lock(&q->lock);
     uint64_t newer = after < q->total ? q->total - after : 0;
@@ -165,11 +165,11 @@ int log_queue_read(struct log_queue *q, uint64_t after, struct buf *out, uint64_
     return err;
 }
 
-void log_queue_push(struct log_queue *q, const void *line, size_t len)
+void line_queue_push(struct line_queue *q, const void *line, size_t len)
 {
     pthread_mutex_lock(&q->lock);
     retain(q, line, len);
-    /* After one dropped line, later ones are dropped too, until log_queue_take_dropped resets the count. */
+    /* After one dropped line, later ones are dropped too, until line_queue_take_dropped resets the count. */
     if (q->dropped || buf_append(&q->waiting, line, len))
         q->dropped++;
 
@@ -182,14 +182,14 @@ void log_queue_push(struct log_queue *q, const void *line, size_t len)
     pthread_mutex_unlock(&q->lock);
 }
 
-void log_queue_make_room(struct log_queue *q)
+void line_queue_make_room(struct line_queue *q)
 {
     pthread_mutex_lock(&q->lock);
-    q->waiting.limit = 2 * LOG_QUEUE_BYTES;
+    q->waiting.limit = 2 * LINE_QUEUE_BYTES;
     pthread_mutex_unlock(&q->lock);
 }
 
-size_t log_queue_take_dropped(struct log_queue *q)
+size_t line_queue_take_dropped(struct line_queue *q)
 {
     pthread_mutex_lock(&q->lock);
     size_t dropped = q->waiting.len + NOTE_BYTES < q->waiting.limit ? q->dropped : 0;
@@ -212,7 +212,7 @@ static struct timespec after_ms(unsigned ms)
     return t;
 }
 
-bool log_queue_wait(struct log_queue *q, unsigned ms)
+bool line_queue_wait(struct line_queue *q, unsigned ms)
 {
     struct timespec deadline = after_ms(ms);
     pthread_mutex_lock(&q->lock);
@@ -223,11 +223,11 @@ bool log_queue_wait(struct log_queue *q, unsigned ms)
     return !late;
 }
 
-void log_queue_delete(struct log_queue *q, unsigned ms)
+void line_queue_delete(struct line_queue *q, unsigned ms)
 {
     if (!q)
         return;
-    bool written = log_queue_wait(q, ms);
+    bool written = line_queue_wait(q, ms);
 
     pthread_mutex_lock(&q->lock);
     bool has_thread = q->has_thread;

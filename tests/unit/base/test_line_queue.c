@@ -1,5 +1,5 @@
-/* test_log_queue.c - a log whose reader stalls, either temporarily or forever. */
-#include "base/log_queue.h"
+/* test_line_queue.c - a log whose reader stalls, either temporarily or forever. */
+#include "base/line_queue.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -34,10 +34,10 @@ static void closing_waits_for_queued_lines(void **state)
     int ends[2];
     char text[64] = "";
     assert_int_equal(pipe(ends), 0);
-    struct log_queue *q = log_queue_new(ends[1]);
-    log_queue_push(q, "one\n", 4);
-    log_queue_push(q, "two\n", 4);
-    log_queue_delete(q, AN_HOUR_MS);
+    struct line_queue *q = line_queue_new(ends[1]);
+    line_queue_push(q, "one\n", 4);
+    line_queue_push(q, "two\n", 4);
+    line_queue_delete(q, AN_HOUR_MS);
     assert_int_equal(read(ends[0], text, sizeof text - 1), 8);
     assert_string_equal(text, "one\ntwo\n");
     close(ends[0]);
@@ -47,8 +47,8 @@ static void closing_waits_for_queued_lines(void **state)
 static void empty_queue_closes_immediately(void **state)
 {
     (void)state;
-    log_queue_delete(log_queue_new(-1), AN_HOUR_MS);
-    log_queue_delete(NULL, AN_HOUR_MS);
+    line_queue_delete(line_queue_new(-1), AN_HOUR_MS);
+    line_queue_delete(NULL, AN_HOUR_MS);
 }
 
 static void stalled_reader_blocks_no_writer(void **state)
@@ -57,10 +57,10 @@ static void stalled_reader_blocks_no_writer(void **state)
     int ends[2];
     assert_int_equal(pipe(ends), 0);
     fill(ends[1]);
-    struct log_queue *q = log_queue_new(ends[1]);
+    struct line_queue *q = line_queue_new(ends[1]);
     uint64_t began = now_ms();
-    log_queue_push(q, "lost\n", 5);
-    log_queue_delete(q, 50);
+    line_queue_push(q, "lost\n", 5);
+    line_queue_delete(q, 50);
     assert_true(now_ms() - began >=
                 50); /* nothing reads the pipe, so a blocked writer would never get here */
     close(ends[0]);  /* this also unblocks the log thread */
@@ -71,7 +71,7 @@ static void first_line_after_a_stall_reports_the_number_dropped(void **state)
 {
     (void)state;
     int ends[2];
-    static char text[4 * LOG_QUEUE_BYTES];
+    static char text[4 * LINE_QUEUE_BYTES];
     char line[1000];
     struct env env;
     struct log log;
@@ -80,16 +80,16 @@ static void first_line_after_a_stall_reports_the_number_dropped(void **state)
     fill(ends[1]);
     env_system(&env);
     to.fd = ends[1];
-    to.queue = log_queue_new(ends[1]);
+    to.queue = line_queue_new(ends[1]);
     log_init_fd(&log, &to, LOG_INFO);
     memset(line, 'x', sizeof line - 1);
     line[sizeof line - 1] = '\0';
-    size_t sent = 3 * LOG_QUEUE_BYTES / sizeof line;
+    size_t sent = 3 * LINE_QUEUE_BYTES / sizeof line;
     for (size_t i = 0; i < sent; i++)
         log_info(&log, line, NULL);
     /* Resume reading until there is room for another line. */
     size_t got = 0, dropped = 0;
-    while (got < 2 * LOG_QUEUE_BYTES && !dropped) {
+    while (got < 2 * LINE_QUEUE_BYTES && !dropped) {
         ssize_t n = read(ends[0], text + got, 65536);
         assert_true(n > 0);
         got += (size_t)n;
@@ -102,7 +102,7 @@ static void first_line_after_a_stall_reports_the_number_dropped(void **state)
     }
     assert_in_range(dropped, 1, sent + 100);
     close(ends[0]);
-    log_queue_delete(to.queue, AN_HOUR_MS);
+    line_queue_delete(to.queue, AN_HOUR_MS);
     close(ends[1]);
 }
 
@@ -110,7 +110,7 @@ static void fatal_error_is_written_even_if_the_queue_is_full(void **state)
 {
     (void)state;
     int ends[2];
-    static char text[4 * LOG_QUEUE_BYTES];
+    static char text[4 * LINE_QUEUE_BYTES];
     char line[1000];
     struct env env;
     struct log log;
@@ -119,11 +119,11 @@ static void fatal_error_is_written_even_if_the_queue_is_full(void **state)
     fill(ends[1]);
     env_system(&env);
     to.fd = ends[1];
-    to.queue = log_queue_new(ends[1]);
+    to.queue = line_queue_new(ends[1]);
     log_init_fd(&log, &to, LOG_INFO);
     memset(line, 'x', sizeof line - 1);
     line[sizeof line - 1] = '\0';
-    for (size_t i = 0; i < 3 * LOG_QUEUE_BYTES / sizeof line; i++)
+    for (size_t i = 0; i < 3 * LINE_QUEUE_BYTES / sizeof line; i++)
         log_info(&log, line, NULL);
     log_fd_failure(&to, "the reason", ""); /* also reports the dropped lines */
     size_t got = 0;
@@ -137,7 +137,7 @@ static void fatal_error_is_written_even_if_the_queue_is_full(void **state)
     assert_non_null(strstr(text, "lines were dropped"));
     assert_non_null(strstr(text, "dozor: the reason\n"));
     close(ends[0]);
-    log_queue_delete(to.queue, AN_HOUR_MS);
+    line_queue_delete(to.queue, AN_HOUR_MS);
     close(ends[1]);
 }
 

@@ -140,6 +140,14 @@ a_command_that_fails_leads_to_the_signal_at_once() {
   wait_until says node "exited with code 3: no such server" || fail "the cause is not logged"
 }
 
+# The command ends only after dozor has reaped the program.
+a_command_that_fails_after_the_programs_exit_is_logged() {
+  write_config "$SAVER, stop_command = 'kill \$MAINPID; while kill -0 \$MAINPID; do sleep 0.1; done; exit 3'" "shutdown_timeout_ms = 3600000"
+  start_node
+  run 0 "$dozor" stop app/web
+  wait_until says node "stop_command has not succeeded, but the program has exited" || fail "the failure is not logged"
+}
+
 a_command_that_hangs_leaves_time_for_the_signal_also_while_the_node_stops() {
   rm -f saved
   write_config "$SAVER, stop_command = 'echo \$\$ >hung; exec sleep 1000'" "shutdown_timeout_ms = 3600000" \
@@ -331,6 +339,7 @@ run_tests \
   a_drain_to_a_node_without_the_file_fails_and_status_names_it \
   redis_keeps_every_write_through_its_stop_command \
   a_command_that_fails_leads_to_the_signal_at_once \
+  a_command_that_fails_after_the_programs_exit_is_logged \
   a_command_that_hangs_leaves_time_for_the_signal_also_while_the_node_stops \
   a_node_that_begins_to_stop_during_the_command_brings_the_signal_forward \
   the_command_is_not_run_at_a_kill_or_after_the_programs_exit \

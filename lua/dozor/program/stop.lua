@@ -84,11 +84,15 @@ function M.by_command(program, o, deadline)
   end
 
   dozor.stop(helper)
-  if program.ended then return end
+  if program.ended and result.is_ok then return end
 
-  local cause = result.outcome or "the command has not exited"
+  local cause = result.outcome or "the command has not exited, and was killed"
   local fields = { program = program.name, cause = cause, waited_ms = dozor.now() - began }
-  dozor.log.warn("stop_command has not stopped the program; sending its signal", fields)
+  if program.ended then
+    dozor.log.warn("stop_command has not succeeded, but the program has exited", fields)
+  else
+    dozor.log.warn("stop_command has not stopped the program; sending its signal", fields)
+  end
 end
 
 return M

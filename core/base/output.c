@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <poll.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
@@ -17,12 +18,10 @@ bool output_has_reader(int fd)
     return fstat(fd, &st) == 0 && !S_ISREG(st.st_mode) && st.st_rdev != NULL_DEVICE;
 }
 
-/* If poll reports a pipe as writable, the pipe has room for PIPE_BUF bytes. */
-static ssize_t write_some(int fd, const void *data, size_t len)
+ssize_t output_write(int fd, const void *data, size_t len)
 {
-    size_t most = len > PIPE_BUF && output_has_reader(fd) ? PIPE_BUF : len;
     for (;;) {
-        ssize_t n = write(fd, data, most);
+        ssize_t n = write(fd, data, len);
         if (n >= 0)
             return n;
         if (errno == EAGAIN) /* another program has made the descriptor non-blocking */
@@ -55,7 +54,12 @@ bool output_is_unread(int fd)
     return poll(&p, 1, 0) == 1 && (p.revents & (POLLERR | POLLHUP));
 }
 
+/* If poll reports a pipe as writable, the pipe has room for PIPE_BUF bytes. */
 ssize_t output_try(int fd, const void *data, size_t len)
 {
-    return output_ready(fd) ? write_some(fd, data, len) : 0;
+    if (len > PIPE_BUF && output_has_reader(fd)) {
+        const char *newline = memrchr(data, '\n', PIPE_BUF);
+        len = newline ? (size_t)(newline + 1 - (const char *)data) : PIPE_BUF;
+    }
+    return output_ready(fd) ? output_write(fd, data, len) : 0;
 }

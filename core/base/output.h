@@ -9,8 +9,10 @@
 #include <sys/types.h>
 
 /* Writes as much as the descriptor accepts without blocking. Returns the number of bytes written, or 0 if the
- * descriptor is full. A pipe accepts up to PIPE_BUF bytes atomically. */
+ * descriptor is full. A line of up to PIPE_BUF bytes is never split, so no other writer can tear it. */
 ssize_t output_try(int fd, const void *data, size_t len);
+/* Like output_try, but without the check for room. Use it only if output_has_reader is false. */
+ssize_t output_write(int fd, const void *data, size_t len);
 /* True if a write could block because of a slow reader. False for a regular file. */
 bool output_has_reader(int fd);
 /* True if a write would not block now. */

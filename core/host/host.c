@@ -30,6 +30,7 @@
 #define RESTART_MS        1000u /* the pause before a failed resident process starts again */
 #define EXIT_INTERRUPTED  130
 #define JOIN_MIN_MS       2000u       /* the least time that the workers get to stop */
+#define STALLED_READER_MS 4000u       /* an exiting host gives up a reader that takes nothing for this long */
 #define LOG_END_MS        200u        /* how long an exiting host waits for its log to be written */
 #define OVERFLOW_EVERY_NS 1000000000u /* minimum interval between mailbox_overflow events */
 
@@ -646,6 +647,7 @@ static void fini_base(struct host *host)
 
     pthread_cond_destroy(&host->changed);
     pthread_mutex_destroy(&host->lock);
+    line_queue_delete(host->vm_shared.output, 0);
     line_queue_delete(host->log_to.queue, LOG_END_MS);
     if (!host->driven)
         pthread_key_delete(host->inside);
@@ -694,7 +696,8 @@ int host_init(struct host *host, const struct host_setup *setup)
         host->dashboard_read_key = take_key(HOST_READ_KEY_VARIABLE);
     }
 
-    err = init_log(host, setup);
+    host->vm_shared.output = line_queue_new_stdout();
+    err = host->vm_shared.output ? init_log(host, setup) : ERR_NOMEM;
     err = err ? err : init_runtime(host);
     if (err)
         fini_base(host);
@@ -1029,6 +1032,20 @@ static void stop_threads(struct host *host)
                  "a finaliser may be blocked; that of an io.popen file waits for its program", NULL);
 }
 
+/* Waits for the reader of stdout. The raw lines of programs get the rest of the shutdown's time, because no
+ * child's stop has waited for them. `print` waits by itself, so its lane has only the lines of callbacks and
+ * of stopped processes, which get as long as the log. */
+static void flush_output(struct host *host)
+{
+    uint64_t spent_ms = (env_now_ns(&host->env) - host->shutdown.begun_ns) / 1000000u;
+    uint64_t limit_ms = host->settings.shutdown_timeout_ms;
+    uint64_t left_ms = limit_ms > spent_ms ? limit_ms - spent_ms : 0;
+
+    line_queue_wait_for_lane(host->vm_shared.output, LANE_PROGRAMS, left_ms, STALLED_READER_MS);
+    if (!line_queue_wait(host->vm_shared.output, LOG_END_MS))
+        log_warn(&host->log, "the last output was dropped, because its reader is too slow", NULL);
+}
+
 /* Called after all processes have exited. The event hub delivers its queued events before it stops. */
 static void join_threads(struct host *host)
 {
@@ -1036,6 +1053,7 @@ static void join_threads(struct host *host)
     host_thread(host, &t);
     events_stop(&t);
     stop_threads(host);
+    flush_output(host);
     host_flush_log(host);
 }
 

@@ -9,6 +9,7 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/line_queue.h"
 #include "base/metrics.h"
 #include "sched/sched.h"
 #include "term/read.h"
@@ -18,6 +19,8 @@
 #include "vm/state/lib.h"
 #include "vm/state/restrictions.h"
 #include "vm/vm.h"
+
+#define OUTPUT_END_MS 1000u /* how long an evaluation's last lines may wait for their reader */
 
 /* A minimal host that has one worker and no threads. Only the worker's Lua state is used. */
 struct reader {
@@ -211,6 +214,7 @@ static int evaluate(lua_CFunction function, const char *module, const char *path
                                    .metrics = &r->metrics,
                                    .rosters = &r->rosters,
                                    .behaviors = &r->behaviors,
+                                   .output = line_queue_new_stdout(),
                                    .script_dir = r->dir,
                                    .hostless = true};
     if (host) {
@@ -223,7 +227,7 @@ static int evaluate(lua_CFunction function, const char *module, const char *path
     metrics_init(&r->metrics);
     rosters_init(&r->rosters);
     env_system(&r->env);
-    int err = rt_init(&r->rt, &r->env, &r->log);
+    int err = r->shared.output ? rt_init(&r->rt, &r->env, &r->log) : ERR_NOMEM;
     if (!err) {
         err = behaviors_init(&r->behaviors);
         err = err ? err : add_behaviors(r);
@@ -232,6 +236,7 @@ static int evaluate(lua_CFunction function, const char *module, const char *path
         rt_fini(&r->rt);
     }
 
+    line_queue_delete(r->shared.output, OUTPUT_END_MS);
     metrics_fini(&r->metrics);
     rosters_fini(&r->rosters);
     if (kind)

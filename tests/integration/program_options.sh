@@ -220,7 +220,7 @@ a_program_that_exits_loses_no_line_to_a_slow_reader() {
   seq 40000 | cmp - got || fail "the lines differ"
 }
 
-# The helper's first line is longer than the pipe and the printer's queue, so dozor stops reading the helper's output.
+# The helper's first line is longer than the pipe, so dozor stops reading the helper's output.
 the_last_line_of_a_subprocess_survives_a_stop_with_a_slow_reader() {
   write helper.sh <<<'trap "echo goodbye; exit" TERM; echo $$ >helper; printf "open%0200000d\n" 0; while :; do sleep 0.1; done'
   write_config "command = 'sh helper.sh; true', ready = { line = 'open' }, output = 'raw'" "shutdown_timeout_ms = 3600000"
@@ -258,21 +258,49 @@ an_unfinished_last_line_is_printed_if_the_child_is_killed() {
   wait_until grep -qx stopping node.log || fail "the line is lost"
 }
 
-# If each program waited its own 2.4 s, the stop would take longer than wait_until allows.
-programs_do_not_each_wait_anew_for_a_stalled_reader() {
+# Nothing reads the pipe before the stop has ended, and the stop has no time limit.
+a_stop_neither_waits_for_a_stalled_reader_nor_drops_a_line() {
   write stalled.lua <<'LUA'
 local dozor = require "dozor"
 local children = {}
-for i = 1, 20 do
+for i = 1, 5 do
   local options = { command = "printf 'open%0200000d\\n' 0; exec sleep 1000", ready = { line = "open" }, output = "raw" }
-  children[i] = { id = "p" .. i, behavior = "program", start_timeout_ms = 60000, shutdown_timeout_ms = 3000, args = { options } }
+  children[i] = { id = "p" .. i, behavior = "program", start_timeout_ms = 60000, shutdown_timeout_ms = "infinity", args = { options } }
 end
 dozor.supervisor.stop(dozor.supervisor.start { strategy = "rest_for_one", children = children })
 dozor.log.info "all have stopped"
+dozor.sleep "infinity"
 LUA
   start_piped run --spin-us 0 stalled.lua
-  wait_until says node "all have stopped" || fail "the stop takes too long"
-  expect node "the last output of a program was dropped"
+  wait_until says node "all have stopped" || fail "the stop waits for the reader"
+  [ "$(timeout $((30 * time_scale)) head -n 5 <&7 | grep -cx 'open0*')" = 5 ] || fail "lines are lost or torn"
+}
+
+a_node_that_exits_gives_up_a_stalled_reader_with_a_warning() {
+  write stalled.lua <<'LUA'
+require("dozor").spawn("program", { { command = "printf '%0200000d\\n' 0", output = "raw" } })
+LUA
+  start_piped run --spin-us 0 --shutdown-timeout-ms 500 stalled.lua
+  wait_until has_exited "${children[0]}" || fail "the node does not exit"
+  expect node "the last output was dropped"
+}
+
+a_killed_process_does_not_tear_its_printed_line() {
+  write killed.lua <<'LUA'
+local dozor = require "dozor"
+local script = dozor.self()
+local pid = dozor.spawn(function()
+  dozor.send(script, "printing")
+  print(("x"):rep(200000))
+end)
+dozor.receive()
+dozor.kill(pid)
+dozor.log.info "killed"
+print "next"
+LUA
+  start_piped run --spin-us 0 --workers 1 killed.lua
+  wait_until says node killed || fail "the script is blocked"
+  [ "$(timeout $((30 * time_scale)) head -n 2 <&7 | awk '{ print length }' | xargs)" = "200000 4" ] || fail "the line is torn"
 }
 
 a_flooding_process_does_not_starve_a_program() {
@@ -285,7 +313,7 @@ LUA
   reads_up_to 20000 >/dev/null || fail "the program is not heard"
 }
 
-# A callback cannot yield, so it cannot wait for the printer, which runs on the same worker.
+# A callback cannot yield, so it blocks the worker that also reads the program's output.
 a_flooding_program_costs_a_callback_no_line() {
   write flood.lua <<'LUA'
 local dozor = require "dozor"
@@ -349,7 +377,9 @@ run_tests \
   a_stop_tears_no_line_of_a_subprocess \
   an_unfinished_last_line_is_printed_if_the_child_is_killed \
   an_unfinished_last_line_is_printed_and_explains_the_exit \
-  programs_do_not_each_wait_anew_for_a_stalled_reader \
+  a_stop_neither_waits_for_a_stalled_reader_nor_drops_a_line \
+  a_node_that_exits_gives_up_a_stalled_reader_with_a_warning \
+  a_killed_process_does_not_tear_its_printed_line \
   a_flooding_process_does_not_starve_a_program \
   a_flooding_program_costs_a_callback_no_line \
   a_flooding_program_does_not_starve_another \

@@ -19,19 +19,11 @@
 #include "vm/state/behavior.h"
 
 struct coverage;
+struct line_queue;
 struct metrics;
 struct proc;
 struct sched;
 struct selectors;
-
-/* The state of a host's stdout. A zeroed struct is ready for use. */
-struct printer {
-    _Atomic uint64_t line_of;       /* the table_key of the process that has reserved stdout; 0: none */
-    _Atomic uint64_t full_since_ns; /* when a write first found no room; 0 after one that has found some */
-    _Atomic unsigned wanted_by;     /* the kinds of writers that have found stdout full and reserved */
-    _Atomic bool failing;           /* the last line could not be written; the failure has been logged */
-    _Atomic int to;                 /* the kind of descriptor behind stdout (an enum in lib/output.c) */
-};
 
 /* The running profile (profile.h). A zeroed struct is ready for use. */
 struct profiler {
@@ -183,7 +175,8 @@ struct vm_shared {
      * describes a failed start-up, and is logged. Such a call is ignored during a shutdown, which itself
      * makes starts fail. NULL if the host has no shutdown function. Any thread. */
     bool (*shutdown)(void *ctx, struct thread *t, int exit_code, const char *why);
-    struct printer printer;
+    struct line_queue *output;  /* for stdout; has its own lock */
+    atomic_bool is_output_lost; /* the last line for stdout was dropped, which has been logged */
     struct profiler profiler;
     /* Returns false if the program has not registered a module of this name. NULL if the program has no
      * modules. Any thread. */

@@ -9,7 +9,8 @@ local concat, select = table.concat, select
 local isyieldable = coroutine.isyieldable
 local write_out = core.print
 
-local PAUSE_MS = 5
+local CLOSED_PAUSE_MS = 5 -- slows down a process that keeps printing to a closed stdout
+local MAX_PAUSE_MS = 32 -- between two checks of a line that waits for the reader
 local LINES_IN_A_ROW = 200 -- `print` yields after this many lines, because each is a system call
 local SIGPIPE_EXIT = 141
 
@@ -42,7 +43,7 @@ end
 --- Shuts down the host because the reader has closed stdout. Output during the shutdown is dropped.
 local function reader_gone()
   if not core.is_stopping() and core.shutdown(SIGPIPE_EXIT) then core.exit "shutdown" end
-  if isyieldable() then pause(PAUSE_MS) end
+  if isyieldable() then pause(CLOSED_PAUSE_MS) end
 end
 
 local function line_of(...)
@@ -56,20 +57,29 @@ local function line_of(...)
   return concat(words, "\t", 1, count) .. "\n"
 end
 
+--- Waits until the line has been queued and written. Returns the final status.
+local function wait_for_reader(line, status, position)
+  local pause_ms = 1
+  while status == "waiting" or status == "full" do
+    pause(pause_ms)
+    pause_ms = math.min(2 * pause_ms, MAX_PAUSE_MS)
+
+    if status == "full" then
+      status, position = write_out(line, true)
+    else
+      status = core.print_status(position)
+    end
+  end
+  return status
+end
+
 local lines = 0
 
 function print(...)
-  local line = line_of(...)
-  local can_wait = isyieldable()
-  local at = write_out(line, 0, can_wait)
-  while at and at < #line do
-    pause(PAUSE_MS)
-    at = write_out(line, at, true)
-
-    -- Let a program's raw output take its turn. This process would otherwise reserve stdout again at once.
-    if at == #line and core.is_print_wanted(false) then pause(2 * PAUSE_MS) end
-  end
-  if not at then return reader_gone() end
+  local line, can_wait = line_of(...), isyieldable()
+  local status, position = write_out(line, can_wait)
+  if status ~= "done" and can_wait then status = wait_for_reader(line, status, position) end
+  if status == "closed" then return reader_gone() end
 
   lines = lines + 1
   if lines % LINES_IN_A_ROW == 0 and can_wait then pause(0) end

@@ -59,8 +59,8 @@ local function output_pipe(options)
 end
 
 --- Starts an OS process, and returns its record. By default, its output is logged at `options.log_level`.
----@param sink? { printer: dozor.program.Printer?, chunks: string[]? } `printer` gets the lines of both
----   streams instead, and `chunks` the bytes of the standard output
+---@param sink? { is_raw: boolean?, chunks: string[]? } `is_raw` prints the lines of both streams instead, and
+---   `chunks` gets the bytes of the standard output
 function M.start(options, sink)
   sink = sink or {}
   local uv = dozor.uv
@@ -72,8 +72,9 @@ function M.start(options, sink)
   local program =
     { name = (name or "sh"):gsub("^.*/", ""), started = dozor.now(), stop_signal = options.stop_signal }
   if not name then program.script = options.command end
-  program.printer = sink.printer
-  if options.log_level ~= false and not sink.printer then program.log = dozor.log[options.log_level] end
+  program.is_raw = sink.is_raw
+  if sink.is_raw then program_output.drain_at_end(program) end
+  if options.log_level ~= false and not sink.is_raw then program.log = dozor.log[options.log_level] end
 
   local out, child_out = output_pipe(options)
   local err, child_err = output_pipe(options)
@@ -91,11 +92,11 @@ function M.start(options, sink)
     stdio = { nil, child_out, child_err, guard, out:fileno(), err:fileno() },
     detached = true,
   }, function(code, signal)
+    program.ended = signal ~= 0 and { signal = signal } or { exit_code = code }
     for _, drain in ipairs(program.drains) do
       drain()
     end
 
-    program.ended = signal ~= 0 and { signal = signal } or { exit_code = code }
     if program.on_end then program.on_end() end
     dozor.send(program.owner, "program_ended")
   end)

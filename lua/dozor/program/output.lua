@@ -1,7 +1,8 @@
 --- output.lua - reads a program's output, and splits it into lines.
 
+local core = require "dozor.core"
 local dozor = require "dozor"
-local program_printer = require "dozor.program.printer"
+local handles = require "dozor.runtime.handles"
 
 local M = {}
 
@@ -9,24 +10,43 @@ local MAX_LINE_BYTES = 8192
 local MAX_RAW_LINE_BYTES = 2 ^ 20
 local READ_BYTES = 65536 -- the size of libuv's read buffer
 local LAST_READS = 8 -- enough reads to empty a pipe after the program has exited
+local MAX_PAUSE_MS = 32 -- between two checks of raw lines that wait for the reader
 
 local function truncated(line, max_bytes)
   return #line > max_bytes and line:sub(1, max_bytes) .. " [truncated]" or line
+end
+
+--- The raw lines of one stream, on their way to the node's stdout.
+---@class dozor.program.RawOutput
+---@field lines string[] the lines that the host's queue does not have yet, with their newlines
+---@field status dozor.core.PrintStatus of the lines that were last offered to the queue
+---@field position? number of those lines in the queue
+
+local function is_behind(raw) return raw.status == "waiting" or raw.status == "full" end
+
+--- Offers the new lines to the host's queue, and updates the status. Does not wait.
+---@param raw dozor.program.RawOutput
+local function print_raw(raw)
+  if raw.lines[1] then
+    local text = table.concat(raw.lines)
+    raw.status, raw.position = core.print(text, true, true)
+    raw.lines = raw.status == "full" and { text } or {}
+  elseif raw.status == "waiting" then
+    raw.status = core.print_status(raw.position, true)
+  end
 end
 
 --- Logs or prints each line of output and, during the start, checks it for readiness. Returns a function that
 --- reads the remaining output synchronously; its argument is true if nothing will be read afterwards.
 ---@param chunks? string[] if given, it receives the output unchanged, and nothing else sees it
 function M.read_lines(program, pipe, stream, chunks)
-  local printer = program.printer
-  local max_bytes = printer and MAX_RAW_LINE_BYTES or MAX_LINE_BYTES
+  local _, luv = handles.of_process() -- unlike dozor.uv, it also works after the process's end
+  local max_bytes = program.is_raw and MAX_RAW_LINE_BYTES or MAX_LINE_BYTES
   local rest = "" ---@type string? the unfinished line; nil while the end of a truncated line is skipped
+  local raw = { lines = {}, status = "done" } ---@type dozor.program.RawOutput
 
-  local function get_unfinished() return rest ~= "" and rest or nil end
-  if printer then table.insert(printer.unfinished, get_unfinished) end
-
-  local function take(line)
-    if printer then program_printer.add(printer, truncated(line, max_bytes)) end
+  local function take(line, is_cut_off)
+    if program.is_raw and not is_cut_off then table.insert(raw.lines, truncated(line, max_bytes) .. "\n") end
 
     line = truncated(line, MAX_LINE_BYTES)
     program.last_line = line
@@ -34,15 +54,19 @@ function M.read_lines(program, pipe, stream, chunks)
     if program.log then program.log(line, { program = program.name, stream = stream }) end
   end
 
+  --- Takes the unfinished line. It is not printed if the program was ended while it waited for the reader,
+  --- because that wait has probably interrupted the line.
   local function flush()
-    if get_unfinished() then take(rest) end
+    local has_exited_itself = program.ended and program.ended.exit_code
+    local is_cut_off = is_behind(raw) and not has_exited_itself
+    if rest and rest ~= "" then take(rest, is_cut_off) end
     rest = rest and ""
   end
 
   local function read(_, data)
     if not data then
       flush()
-      pipe:close()
+      luv.close(pipe)
       return
     end
     if chunks then return table.insert(chunks, data) end
@@ -61,40 +85,53 @@ function M.read_lines(program, pipe, stream, chunks)
   end
 
   -- libuv reads up to 2 MiB at a time, which may be a million lines. Pause after each full buffer, so that
-  -- the worker's other processes can run. While the printer is behind, the pause lasts until the printer
-  -- restarts the timer. The timer's callback belongs to this process, whichever process has restarted it.
+  -- the worker's other processes can run. The pause lasts until the raw lines have been written.
   local pause = dozor.uv.new_timer()
-  local function end_pause() pause:again() end
 
   local function read_and_pause(err, data)
     read(err, data)
-    local is_behind = printer and program_printer.is_behind(printer)
-    if not data or (#data < READ_BYTES and not is_behind) then return end
+    print_raw(raw)
+    if not data or (#data < READ_BYTES and not is_behind(raw)) then return end
 
     pipe:read_stop()
     pause:start(1, 1, function()
+      print_raw(raw)
+      if is_behind(raw) then return pause:set_repeat(math.min(2 * pause:get_repeat(), MAX_PAUSE_MS)) end
+
       pause:stop()
       if not pipe:is_closing() then pipe:read_start(read_and_pause) end
     end)
-
-    if is_behind then
-      pause:stop()
-      program_printer.when_caught_up(printer, end_pause)
-    end
   end
   pipe:read_start(read_and_pause)
 
   return function(is_final)
     for _ = 1, LAST_READS do
-      local data = not pipe:is_closing() and dozor.uv.fs_read(pipe:fileno(), READ_BYTES, -1)
+      local data = not luv.is_closing(pipe) and luv.fs_read(luv.fileno(pipe), READ_BYTES, -1)
       if not data then break end
       read(nil, data ~= "" and data or nil)
     end
 
     -- A subprocess may still hold the pipe open. It may also finish the line, and a raw line must stay whole.
-    if is_final or not printer then return flush() end
-    if get_unfinished() then program.last_line = truncated(rest, MAX_LINE_BYTES) end
+    if is_final or not program.is_raw then flush() end
+    if rest and rest ~= "" then program.last_line = truncated(rest, MAX_LINE_BYTES) end
+
+    print_raw(raw)
+    if is_final and raw.status == "full" then
+      local fields = { program = program.name, stream = stream }
+      dozor.log.warn("the last output of a program was dropped, because nothing reads it", fields)
+    end
   end
+end
+
+--- Queues the program's remaining lines when the calling process ends, even if it is killed. Call it before
+--- that process has any handle, so that this happens before the pipes are closed.
+function M.drain_at_end(program)
+  core.at_end(function()
+    program.on_line = nil
+    for _, drain in ipairs(program.drains) do
+      drain(true)
+    end
+  end)
 end
 
 return M

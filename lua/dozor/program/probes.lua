@@ -188,8 +188,8 @@ function M.start_watchers(program, o)
     if o[name] then add_watcher(program, run) end
   end
 
-  -- These options divide the time of a stop. They need it even if the supervisor is gone by then.
-  if o.stop_command or o.output == "raw" then
+  -- This option divides the time of a stop. It needs that time even if the supervisor is gone by then.
+  if o.stop_command then
     add_watcher(program, function() program.shutdown_ms = M.shutdown_timeout_of(program) end)
   end
 end

@@ -5,14 +5,12 @@ local dozor = require "dozor"
 local errors = require "dozor.runtime.errors"
 local program_launch = require "dozor.program.launch"
 local program_options = require "dozor.program.options"
-local program_probes = require "dozor.program.probes"
 
 local M = {}
 
 local with_defaults = program_options.with_defaults
 
 local HOST_CHECK_MS = 200
-local OUTPUT_FRACTION = 0.8 -- of the remaining time to stop
 
 --- Returns the time, on the clock of `dozor.now`, at which the calling process is killed if its `terminate`
 --- has not returned. It may be math.huge. Call it when `terminate` begins.
@@ -23,15 +21,6 @@ function M.deadline_of(program)
   local stop_ms, host_ms = core.stop_limits()
   local spec_ms = program.shutdown_ms == "infinity" and math.huge or program.shutdown_ms
   return dozor.now() + math.min(stop_ms or spec_ms, host_ms)
-end
-
---- Returns how long an ended program's last lines may wait for their reader. Unless a stop is waiting for the
---- calling process, a limit such as "brutal_kill" is no reason to drop them.
----@param deadline number from `deadline_of`
-function M.time_for_output_ms(deadline)
-  local stop_ms, host_ms = core.stop_limits()
-  local left_ms = math.max(deadline - dozor.now(), stop_ms and 0 or program_probes.DEFAULT_SHUTDOWN_MS)
-  return math.min(left_ms, host_ms) * OUTPUT_FRACTION
 end
 
 --- Waits until `program.on_end` is called, or the time has come.

@@ -15,6 +15,7 @@
 #include <cmocka.h>
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/line_queue.h"
 #include "base/metrics.h"
 #include "sched/sched.h"
 #include "vm/codec/decode.h"
@@ -198,6 +199,7 @@ static struct machine *machine_new(void)
     rosters_init(&m->rosters);
     m->shared = (struct vm_shared){.metrics = &m->metrics,
                                    .rosters = &m->rosters,
+                                   .output = line_queue_new_stdout(),
                                    .rt = &m->rt,
                                    .sched = &m->sched,
                                    .behaviors = &m->behaviors};
@@ -210,6 +212,7 @@ static void machine_delete(struct machine *m)
     sched_stop(&m->sched);
     sched_fini(&m->sched);
     assert_int_equal(atomic_load(&m->rt.table.count), 0);
+    line_queue_delete(m->shared.output, 0);
     metrics_fini(&m->metrics);
     rosters_fini(&m->rosters);
     behaviors_fini(&m->behaviors);

@@ -26,6 +26,7 @@ static void every_primitive_that_the_library_calls_exists(void **state)
         "  next = true, prepare = true,\n"
         "  record_to_json = true, record_from_json = true } -- only the agent has these two\n"
         "for module, source in pairs(SOURCES) do\n"
+        "  source = source:gsub('dozor%.core%.', '') -- the types in annotations\n"
         "  for name in source:gmatch('%f[%w_]core%.([%w_]+)') do\n"
         "    if core[name] == nil and not settings[name] then error(module .. ' calls core.' .. name) end\n"
         "    calls = calls + 1\n"

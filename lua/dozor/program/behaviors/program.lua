@@ -86,11 +86,11 @@
 ---
 --- With output = "raw", the lines of both streams go to the node's standard output, and log_level has no
 --- effect. A line is cut only after 1 MiB, and a last line without a newline gets one. The program waits for
---- a slow reader. After its exit, its last lines get four fifths of its time to stop, or at least 4 s if it
---- has exited by itself, or 1 s after a failed start. The time for which the reader has been stalled counts
---- towards that. The remaining lines are dropped with a warning, and if the node then exits, the last one may
---- be incomplete. A closed reader or a full disk also drops lines. If the node's log shares that pipe, it can
---- interrupt a line of more than 4096 bytes.
+--- a slow reader, but its stop does not. If it is killed during that wait, its unfinished line is dropped. A
+--- node that exits waits for the reader while it has time left, unless the reader takes nothing for 4 s; the
+--- last line may then be incomplete. A closed reader or a full disk also drops lines, and so does a program's
+--- end while 16 MiB of raw lines are waiting. If the node's log shares that pipe, it can interrupt a line of
+--- more than 4096 bytes.
 ---
 --- On the simulated clock nothing is run, and neither the program nor cwd has to exist. The child is ready at
 --- once, has no pid in its status, and ignores signals. It runs until it is stopped, except with ready.exit.
@@ -108,7 +108,6 @@ local program_env_file = require "dozor.program.env_file"
 local program_family = require "dozor.program.family"
 local program_launch = require "dozor.program.launch"
 local program_options = require "dozor.program.options"
-local program_printer = require "dozor.program.printer"
 local program_probes = require "dozor.program.probes"
 local program_stop = require "dozor.program.stop"
 local program_user = require "dozor.program.user"
@@ -118,7 +117,6 @@ local check = dozor.check
 local M = { version = 1 }
 
 local CHECK_ENV_FILE_MS = 4500 -- shorter than inspect/env_files.lua waits for the reply
-local FAILED_START_PRINTER_MS = 1000
 
 --- Ends this process, whose `terminate` stops the program. The time limit is enforced here, because a kill of
 --- this process would replace the exit reason.
@@ -155,23 +153,6 @@ local function apply_env_file(o, given_env)
   return file
 end
 
---- Waits until the program's last lines have been printed, if its output is raw.
-local function finish_output(program, timeout_ms)
-  if not program.printer then return end
-
-  -- The program's subprocesses may have written more since its own exit.
-  for _, drain in ipairs(program.drains) do
-    drain(true)
-  end
-
-  if not program_printer.finish(program.printer, timeout_ms) then
-    dozor.log.warn(
-      "the last output of a program was dropped, because nothing reads it",
-      { program = program.name }
-    )
-  end
-end
-
 local function init(options)
   local o = program_options.check_options(options)
   o.cwd = dozor.resolve_path(o.cwd)
@@ -182,7 +163,7 @@ local function init(options)
   local env_file = o.env_file and apply_env_file(o, options.env)
   program_command.check_executables(o) -- the file may have set PATH
 
-  local program = program_launch.start(o, { printer = o.output == "raw" and program_printer.start() or nil })
+  local program = program_launch.start(o, { is_raw = o.output == "raw" })
   program.env_file, program.child_id = env_file, dozor.child_id()
   program.shutdown_ms = program_probes.DEFAULT_SHUTDOWN_MS
 
@@ -191,7 +172,6 @@ local function init(options)
     local ok, err = pcall(program_probes.wait_until_ready, program, o)
     if not ok then
       program_family.kill_group(program)
-      finish_output(program, FAILED_START_PRINTER_MS)
       error(err, 0)
     end
   end
@@ -275,9 +255,6 @@ function M.handle_info(msg, program)
       last_line = program.last_line,
     })
   end
-
-  -- A program that has exited at once may precede the watcher that looks up this limit.
-  if program.printer then program.shutdown_ms = program_probes.shutdown_timeout_of(program) end
   dozor.exit(reason)
 end
 
@@ -316,7 +293,6 @@ function M.terminate(_, program)
   end
 
   program_family.kill_group(program)
-  finish_output(program, program_stop.time_for_output_ms(deadline))
 end
 
 ---@param program dozor.Dest

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdio_ext.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -16,6 +17,7 @@
 #include "api/control.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/output.h"
 #include "cli/attributes.h"
 #include "cli/boot.h"
 #include "cli/cli.h"
@@ -27,6 +29,7 @@
 #include "sched/dump.h"
 
 #define SHUTDOWN_DELAY_MAX_MS 3600000u
+#define STDOUT_FLUSH_MS       4000 /* how long a signalled node waits for room for io.write's buffer */
 
 enum stop {
     STOP_NONE,
@@ -505,6 +508,22 @@ int run_watcher(const char *command, const char *path, int argc, char **argv)
     return code;
 }
 
+/* Discards what io.write has buffered if the reader of stdout is stalled, because exit() would wait for that
+ * reader. Returns false if a lost worker is still blocked in a write: it holds the stream's lock, for which
+ * any flush of all streams would wait. */
+static bool unblock_stdout(void)
+{
+    if (__fpending(stdout) > 0)
+        output_wait(STDOUT_FILENO, STDOUT_FLUSH_MS);
+    if (ftrylockfile(stdout) != 0)
+        return false;
+
+    if (!output_ready(STDOUT_FILENO))
+        __fpurge(stdout);
+    funlockfile(stdout);
+    return true;
+}
+
 int run_node(struct run_settings *s, const char *script, int argc, char **argv)
 {
     struct run run = {.settings = s, .joins = s->node != NULL};
@@ -514,6 +533,10 @@ int run_node(struct run_settings *s, const char *script, int argc, char **argv)
     bool is_held_up = run.host && atomic_load(&run.host->core.rt.is_held_up);
     host_free_at_exit(run.host);
     boot_fini(&run.boot);
+
+    bool is_signalled = run.signals.count > 0;
+    if (is_signalled && !unblock_stdout())
+        _exit(code < 0 ? 0 : code);
 
     if (is_held_up) { /* exit() would join libuv's threads, which may be blocked in a DNS lookup */
         fflush(NULL);

@@ -285,6 +285,15 @@ LUA
   expect node "the last output was dropped"
 }
 
+# One write is larger than the pipe, so it blocks its worker while it holds the lock of the C library's stream.
+a_signalled_node_exits_although_io_write_is_blocked() {
+  write blocked.lua <<<'io.write(("x"):rep(2 ^ 21))'
+  start_piped run --spin-us 0 --shutdown-timeout-ms 200 blocked.lua
+  read -r -n 1 -t $((30 * time_scale)) <&7 || fail "nothing is written"
+  kill "${children[0]}"
+  wait_until has_exited "${children[0]}" || fail "the node does not exit"
+}
+
 a_killed_process_does_not_tear_its_printed_line() {
   write killed.lua <<'LUA'
 local dozor = require "dozor"
@@ -379,6 +388,7 @@ run_tests \
   an_unfinished_last_line_is_printed_and_explains_the_exit \
   a_stop_neither_waits_for_a_stalled_reader_nor_drops_a_line \
   a_node_that_exits_gives_up_a_stalled_reader_with_a_warning \
+  a_signalled_node_exits_although_io_write_is_blocked \
   a_killed_process_does_not_tear_its_printed_line \
   a_flooding_process_does_not_starve_a_program \
   a_flooding_program_costs_a_callback_no_line \

@@ -294,6 +294,17 @@ a_signalled_node_exits_although_io_write_is_blocked() {
   wait_until has_exited "${children[0]}" || fail "the node does not exit"
 }
 
+a_signalled_launcher_reports_the_output_that_it_drops() {
+  write long.sh <<<'printf "open%0200000d\n" 0; exec sleep 1000'
+  write_config "command = { 'sh', 'long.sh' }, ready = { line = 'open' }, output = 'raw'"
+  start_piped up cluster.lua
+  wait_until is_up || fail "the program does not start"
+
+  kill "${children[0]}"
+  wait_until has_exited "${children[0]}" || fail "the launcher does not exit"
+  expect node "dozor: the last output was dropped"
+}
+
 a_killed_process_does_not_tear_its_printed_line() {
   write killed.lua <<'LUA'
 local dozor = require "dozor"
@@ -389,6 +400,7 @@ run_tests \
   a_stop_neither_waits_for_a_stalled_reader_nor_drops_a_line \
   a_node_that_exits_gives_up_a_stalled_reader_with_a_warning \
   a_signalled_node_exits_although_io_write_is_blocked \
+  a_signalled_launcher_reports_the_output_that_it_drops \
   a_killed_process_does_not_tear_its_printed_line \
   a_flooding_process_does_not_starve_a_program \
   a_flooding_program_costs_a_callback_no_line \

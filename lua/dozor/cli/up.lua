@@ -20,7 +20,7 @@ local M = {}
 local RESTART_MS, RESTART_MAX_MS = 200, 10000 -- the restart delay doubles while a node exits within YOUNG_MS
 local YOUNG_MS = 5000
 local LINE_BYTES = 1024 * 1024 -- a longer line is split
-local READER_MS = 1000 -- after a signal, how long to wait for our remaining output to be read
+local READER_MS = 1000 -- after a signal, how long the reader of our remaining output may take nothing
 local PREPARE_FRACTION = 0.25 -- of a node's `stop_ms`; more than in core/host/shutdown.h
 local RETRY_MS = 10
 local TWIN_MS, TWIN_LIMIT_MS = 100, 2000 -- the same values as in core/cli/signals.h
@@ -294,6 +294,25 @@ end
 
 local handles = {}
 
+--- Drops the remaining output once its reader has taken nothing for READER_MS. A reader that keeps reading
+--- gets all of it: the nodes have exited, so no more is added.
+local function give_up_stalled_reader()
+  local out, err = sinks[STDOUT], sinks[STDERR]
+  local timer, unread_bytes = luv.new_timer(), #out.waiting + #err.waiting
+
+  timer:start(READER_MS, READER_MS, function()
+    local previous_bytes = unread_bytes
+    unread_bytes = #out.waiting + #err.waiting
+    if unread_bytes < previous_bytes then return end
+
+    if #out.waiting > 0 then print_error "the last output was dropped, because its reader is too slow" end
+    discard_output(out)
+    discard_output(err)
+    resume_reading()
+  end)
+  timer:unref()
+end
+
 local function close_all()
   for _, node in ipairs(nodes) do
     node.timer:close()
@@ -303,13 +322,7 @@ local function close_all()
   end
 
   if not signalled then return end -- only a signal limits the wait for our output to be read
-  local deadline = luv.new_timer()
-  deadline:start(READER_MS, 0, function()
-    discard_output(sinks[STDOUT])
-    discard_output(sinks[STDERR])
-    resume_reading()
-  end)
-  deadline:unref()
+  give_up_stalled_reader()
 end
 
 --- Has a node save its live state, and then calls `stop_all`. Its children would otherwise lose that state if

@@ -68,6 +68,14 @@ start() { # start NAME COMMAND...: in the background; its process id is in $star
   children+=("$started")
 }
 
+# start_piped ARGUMENT...: starts dozor with a pipe as its standard output. The test reads it from descriptor 7.
+start_piped() {
+  rm -f "$work/pipe" && mkfifo "$work/pipe"
+  exec 7<>"$work/pipe"
+  "${dozor:?}" "$@" >"$work/pipe" 2>"$work/node.log" 7<&- &
+  children+=("$!")
+}
+
 says() { grep -sqF -- "$2" "$work/$1.log"; }
 expect() { says "$1" "$2" || fail "$1.log does not say: $2"; }
 gone() { ! kill -0 "$1" 2>/dev/null; }

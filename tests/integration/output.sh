@@ -47,6 +47,33 @@ LUA
   done
 }
 
+# One write is larger than the pipe, so it blocks its worker while it holds the lock of the C library's stream.
+a_signalled_node_exits_although_io_write_is_blocked() {
+  write blocked.lua <<<'io.write(("x"):rep(2 ^ 21))'
+  start_piped run --spin-us 0 --shutdown-timeout-ms 200 "$work/blocked.lua"
+  read -r -n 1 -t $((30 * time_scale)) <&7 || fail "nothing is written"
+  kill "${children[0]}"
+  wait_until has_exited "${children[0]}" || fail "the node does not exit"
+}
+
+a_killed_process_does_not_tear_its_printed_line() {
+  write killed.lua <<'LUA'
+local dozor = require "dozor"
+local script = dozor.self()
+local pid = dozor.spawn(function()
+  dozor.send(script, "printing")
+  print(("x"):rep(200000))
+end)
+dozor.receive()
+dozor.kill(pid)
+dozor.log.info "the kill is sent"
+print "next"
+LUA
+  start_piped run --spin-us 0 --workers 1 "$work/killed.lua"
+  wait_until says node "the kill is sent" || fail "the script is blocked"
+  [ "$(timeout $((30 * time_scale)) head -n 2 <&7 | awk '{ print length }' | xargs)" = "200000 4" ] || fail "the line is torn"
+}
+
 processes_that_keep_the_program_running_are_logged() {
   write left.lua <<<'require("dozor").spawn("cache", {}, { name = "hits" })'
   start left "$dozor" run "$work/left.lua"
@@ -113,6 +140,8 @@ run_tests \
   lines_are_written_immediately_and_in_order \
   lines_from_different_workers_are_not_interleaved \
   program_exits_gracefully_when_its_output_is_closed \
+  a_signalled_node_exits_although_io_write_is_blocked \
+  a_killed_process_does_not_tear_its_printed_line \
   processes_that_keep_the_program_running_are_logged \
   os_exit_shuts_down_gracefully \
   wait_interrupted_by_shutdown_is_not_logged

@@ -195,14 +195,6 @@ LUA
   { sh lines.sh 1 && sh lines.sh 2; } 2>&1 | LC_ALL=C sort | cmp - got || fail "the lines differ"
 }
 
-# start_piped ARGUMENT...: starts dozor with a pipe as its standard output. The test reads it from descriptor 7.
-start_piped() {
-  rm -f pipe && mkfifo pipe
-  exec 7<>pipe
-  "$dozor" "$@" >pipe 2>node.log 7<&- &
-  children+=("$!")
-}
-
 # reads_up_to LINE: copies the pipe's lines up to this one. bash reads byte by byte, so it is a slow reader.
 reads_up_to() {
   local line deadline=$((SECONDS + 30 * time_scale))
@@ -285,15 +277,6 @@ LUA
   expect node "the last output was dropped"
 }
 
-# One write is larger than the pipe, so it blocks its worker while it holds the lock of the C library's stream.
-a_signalled_node_exits_although_io_write_is_blocked() {
-  write blocked.lua <<<'io.write(("x"):rep(2 ^ 21))'
-  start_piped run --spin-us 0 --shutdown-timeout-ms 200 blocked.lua
-  read -r -n 1 -t $((30 * time_scale)) <&7 || fail "nothing is written"
-  kill "${children[0]}"
-  wait_until has_exited "${children[0]}" || fail "the node does not exit"
-}
-
 a_signalled_launcher_reports_the_output_that_it_drops() {
   write long.sh <<<'printf "open%0200000d\n" 0; exec sleep 1000'
   write_config "command = { 'sh', 'long.sh' }, ready = { line = 'open' }, output = 'raw'"
@@ -303,24 +286,6 @@ a_signalled_launcher_reports_the_output_that_it_drops() {
   kill "${children[0]}"
   wait_until has_exited "${children[0]}" || fail "the launcher does not exit"
   expect node "dozor: the last output was dropped"
-}
-
-a_killed_process_does_not_tear_its_printed_line() {
-  write killed.lua <<'LUA'
-local dozor = require "dozor"
-local script = dozor.self()
-local pid = dozor.spawn(function()
-  dozor.send(script, "printing")
-  print(("x"):rep(200000))
-end)
-dozor.receive()
-dozor.kill(pid)
-dozor.log.info "killed"
-print "next"
-LUA
-  start_piped run --spin-us 0 --workers 1 killed.lua
-  wait_until says node killed || fail "the script is blocked"
-  [ "$(timeout $((30 * time_scale)) head -n 2 <&7 | awk '{ print length }' | xargs)" = "200000 4" ] || fail "the line is torn"
 }
 
 a_flooding_process_does_not_starve_a_program() {
@@ -399,9 +364,7 @@ run_tests \
   an_unfinished_last_line_is_printed_and_explains_the_exit \
   a_stop_neither_waits_for_a_stalled_reader_nor_drops_a_line \
   a_node_that_exits_gives_up_a_stalled_reader_with_a_warning \
-  a_signalled_node_exits_although_io_write_is_blocked \
   a_signalled_launcher_reports_the_output_that_it_drops \
-  a_killed_process_does_not_tear_its_printed_line \
   a_flooding_process_does_not_starve_a_program \
   a_flooding_program_costs_a_callback_no_line \
   a_flooding_program_does_not_starve_another \

@@ -268,6 +268,20 @@ LUA
   [ "$(timeout $((30 * time_scale)) head -n 5 <&7 | grep -cx 'open0*')" = 5 ] || fail "lines are lost or torn"
 }
 
+# The queue takes 17 of these lines. The other programs must keep theirs until it has room.
+running_programs_lose_no_line_to_a_full_queue() {
+  write full.lua <<'LUA'
+local dozor = require "dozor"
+for _ = 1, 20 do
+  dozor.spawn("program", { { command = "printf 'open%01000000d\\n' 0; exec sleep 1000", ready = { line = "open" }, output = "raw" } })
+end
+dozor.log.info "all have printed"
+LUA
+  start_piped run --spin-us 0 full.lua
+  wait_until says node "all have printed" || fail "the programs do not start"
+  [ "$(timeout $((30 * time_scale)) head -n 20 <&7 | wc -c)" = $((20 * 1000005)) ] || fail "lines are lost"
+}
+
 a_node_that_exits_gives_up_a_stalled_reader_with_a_warning() {
   write stalled.lua <<'LUA'
 require("dozor").spawn("program", { { command = "printf '%0200000d\\n' 0", output = "raw" } })
@@ -363,6 +377,7 @@ run_tests \
   an_unfinished_last_line_is_printed_if_the_child_is_killed \
   an_unfinished_last_line_is_printed_and_explains_the_exit \
   a_stop_neither_waits_for_a_stalled_reader_nor_drops_a_line \
+  running_programs_lose_no_line_to_a_full_queue \
   a_node_that_exits_gives_up_a_stalled_reader_with_a_warning \
   a_signalled_launcher_reports_the_output_that_it_drops \
   a_flooding_process_does_not_starve_a_program \

@@ -10,13 +10,17 @@
 #define STALLED_NS (TLS_STALLED_MS * UINT64_C(1000000))
 /* A client sends at most this many groups of messages in a handshake, so it needs no more reprieves. */
 #define MAX_REPRIEVES 3u
+/* The most handshakes that a worker begins before its ready processes run again. */
+#define MAX_STARTING 8u
 
 /* The unfinished handshakes of one worker. Only that worker uses them. */
 struct queue {
     struct thread *thread; /* NULL until the first use */
     struct list admitted;  /* ordered by since_ns, oldest first */
+    struct list queued;    /* oldest first */
     struct list waiting;   /* newest first */
     uint32_t free_places;
+    uint32_t starting;  /* the number of handshakes with `is_starting` */
     struct timer stall; /* runs while a client waits, and fires when the oldest handshake may be evicted */
 };
 
@@ -108,11 +112,26 @@ static void take_place(struct queue *q, struct handshake *h)
 {
     ASSERT(q->free_places > 0);
     q->free_places--;
-    h->place = HANDSHAKE_ADMITTED;
-    start_clock(q, h);
+    h->place = HANDSHAKE_QUEUED;
+    list_remove(&h->in_queue);
+    list_push_back(&q->queued, &h->in_queue);
 }
 
-static bool has_unread_input(const struct handshake *h)
+/* Lets the oldest queued handshakes read their clients' first bytes. */
+static void start_queued(struct queue *q)
+{
+    while (!list_empty(&q->queued) && q->starting < MAX_STARTING) {
+        struct handshake *h = first_of(&q->queued);
+        h->place = HANDSHAKE_ADMITTED;
+        h->is_starting = true;
+        q->starting++;
+
+        start_clock(q, h);
+        process_ready(q->thread, h->owner);
+    }
+}
+
+bool tls_server_has_unread_input(const struct handshake *h)
 {
     int count = 0;
     return ioctl(h->fd, FIONREAD, &count) == 0 && count > 0;
@@ -129,7 +148,7 @@ static struct handshake *find_stalled(struct queue *q)
             timer_start_must(q->thread, &q->stall, stalled_ns);
             return NULL;
         }
-        if (oldest->reprieves == MAX_REPRIEVES || !has_unread_input(oldest))
+        if (oldest->reprieves == MAX_REPRIEVES || !tls_server_has_unread_input(oldest))
             return oldest;
 
         oldest->reprieves++;
@@ -137,10 +156,10 @@ static struct handshake *find_stalled(struct queue *q)
     }
 }
 
-/* Returns true if a handshake was evicted. */
+/* Returns true if a handshake was evicted. A queued one is never evicted, since it waits for the server. */
 static bool evict_stalled(struct queue *q)
 {
-    struct handshake *oldest = find_stalled(q);
+    struct handshake *oldest = list_empty(&q->admitted) ? NULL : find_stalled(q);
     if (!oldest)
         return false;
 
@@ -153,13 +172,13 @@ static bool evict_stalled(struct queue *q)
 
 static void admit_waiting(struct queue *q)
 {
+    start_queued(q);
     while (!list_empty(&q->waiting)) {
         if (q->free_places == 0 && !evict_stalled(q))
             return;
 
-        struct handshake *newest = first_of(&q->waiting);
-        take_place(q, newest);
-        process_ready(q->thread, newest->owner);
+        take_place(q, first_of(&q->waiting));
+        start_queued(q);
     }
 
     timer_stop(q->thread, &q->stall);
@@ -181,7 +200,9 @@ static struct queue *queue_of(struct tls_server *s, struct thread *t)
 
     q->thread = t;
     q->free_places = s->places_per_worker;
+    q->starting = 0;
     list_init(&q->admitted);
+    list_init(&q->queued);
     list_init(&q->waiting);
     timer_init(&q->stall, on_stall);
     return q;
@@ -205,13 +226,24 @@ void tls_server_await_client(struct tls_server *s, struct thread *t, struct hand
     start_clock(queue_of(s, t), h);
 }
 
-void tls_server_release(struct tls_server *s, struct thread *t, struct handshake *h)
+void tls_server_end_start(struct tls_server *s, struct thread *t, struct handshake *h)
 {
-    if (h->place != HANDSHAKE_WAITING && h->place != HANDSHAKE_ADMITTED)
+    if (!h->is_starting)
         return;
 
     struct queue *q = queue_of(s, t);
-    q->free_places += h->place == HANDSHAKE_ADMITTED;
+    h->is_starting = false;
+    q->starting--;
+    admit_waiting(q);
+}
+
+void tls_server_release(struct tls_server *s, struct thread *t, struct handshake *h)
+{
+    if (h->place == HANDSHAKE_NO_PLACE || h->place == HANDSHAKE_EVICTED)
+        return;
+
+    struct queue *q = queue_of(s, t);
+    q->free_places += h->place != HANDSHAKE_WAITING;
     list_remove(&h->in_queue);
     h->place = HANDSHAKE_NO_PLACE;
     admit_waiting(q);

@@ -11,7 +11,11 @@
  * no place, the client waits, and its bytes stay in the kernel. A burst of clients is therefore only delayed.
  * While any client waits, a handshake that has waited TLS_STALLED_MS for its client is evicted. The newest
  * waiting client gets the next place, so it does not wait behind thousands of clients that would stall in
- * their turn. */
+ * their turn.
+ *
+ * A handshake's signature is computed in the event loop, where no process runs. The clients that have a place
+ * therefore start a few at a time, in order. A start lasts until the connection's first turn after it has
+ * read its client's first bytes. The worker's other ready processes have run before that turn. */
 #ifndef SERVE_TLS_SERVER_H
 #define SERVE_TLS_SERVER_H
 
@@ -25,7 +29,8 @@ struct tls_server;
 
 enum handshake_place {
     HANDSHAKE_NO_PLACE, /* the handshake has not begun, or is over */
-    HANDSHAKE_WAITING,
+    HANDSHAKE_WAITING,  /* for a place */
+    HANDSHAKE_QUEUED,   /* has a place, and waits for the starts of other handshakes to end */
     HANDSHAKE_ADMITTED,
     HANDSHAKE_EVICTED, /* the connection must close */
 };
@@ -38,6 +43,7 @@ struct handshake {
     uint64_t since_ns; /* when the server began to wait for the client */
     uint32_t reprieves;
     enum handshake_place place;
+    bool is_starting; /* from the admission until tls_server_end_start, even if the place is given up */
 };
 
 /* Loads the files. `workers` is the number of workers that will run the connections. `why` receives the path
@@ -61,6 +67,11 @@ bool tls_server_admit(struct tls_server *s, struct thread *t, struct handshake *
 /* Call when the server has sent its next messages of an admitted handshake. The client's time begins
  * again. */
 void tls_server_await_client(struct tls_server *s, struct thread *t, struct handshake *h);
+/* True if the kernel holds bytes of the handshake's client. */
+bool tls_server_has_unread_input(const struct handshake *h);
+/* Lets the next queued handshake start. Does nothing unless `h` is starting. Call in a turn of the owner, and
+ * before freeing the handshake. */
+void tls_server_end_start(struct tls_server *s, struct thread *t, struct handshake *h);
 /* Gives up the handshake's place, or stops waiting for one. Does nothing if it has neither. */
 void tls_server_release(struct tls_server *s, struct thread *t, struct handshake *h);
 

@@ -78,6 +78,7 @@ void tls_socket_delete(struct tls_socket *s)
         return;
 
     tls_server_release(s->options->tls, s->thread, &s->handshake);
+    tls_server_end_start(s->options->tls, s->thread, &s->handshake);
     tls_delete(s->tls);
 
     free_in_flight(s);
@@ -102,9 +103,20 @@ bool tls_socket_may_read(struct tls_socket *s)
     return tls_server_admit(s->options->tls, s->thread, &s->handshake);
 }
 
+void tls_socket_note_turn(struct tls_socket *s)
+{
+    if (!s->handshake.is_starting)
+        return;
+
+    /* The turn that follows the admission only resumes reading, so the signature is still to come. */
+    bool has_read = s->tls || s->state == STATE_FAILED;
+    if (has_read || !tls_server_has_unread_input(&s->handshake))
+        tls_server_end_start(s->options->tls, s->thread, &s->handshake);
+}
+
 bool tls_socket_is_waiting(const struct tls_socket *s)
 {
-    return s->handshake.place == HANDSHAKE_WAITING;
+    return s->handshake.place == HANDSHAKE_WAITING || s->handshake.place == HANDSHAKE_QUEUED;
 }
 
 bool tls_socket_is_evicted(const struct tls_socket *s)

@@ -36,6 +36,9 @@ bool tls_socket_is_handshaking(const struct tls_socket *s);
 /* Call when the socket has input. Returns true if that input may be read now. Otherwise the client waits for
  * a place among the server's handshakes (tls_server.h), and the owner gets a turn when the wait is over. */
 bool tls_socket_may_read(struct tls_socket *s);
+/* Call in each turn of the owner. Other handshakes may wait for this call, so the owner must schedule a turn
+ * after any input of the handshake. */
+void tls_socket_note_turn(struct tls_socket *s);
 bool tls_socket_is_waiting(const struct tls_socket *s);
 /* True if the handshake has stalled, and has lost its place to another client. */
 bool tls_socket_is_evicted(const struct tls_socket *s);

@@ -46,12 +46,12 @@ static bool admit(struct scene *s, int client)
     return tls_server_admit(s->server, s->t, &s->clients[client]);
 }
 
-/* Each letter is one client's place: none (-), waiting, admitted or evicted. */
+/* Each letter is one client's place: none (-), waiting, queued, admitted or evicted. */
 static void expect_places(const struct scene *s, const char *expected)
 {
     char places[CLIENTS + 1] = "";
     for (int i = 0; i < CLIENTS; i++)
-        places[i] = "-wae"[s->clients[i].place];
+        places[i] = "-wqae"[s->clients[i].place];
     assert_string_equal(places, expected);
 }
 
@@ -154,6 +154,34 @@ static void replacement_of_a_lost_worker_has_all_places(void **state)
     scene_fini(&s);
 }
 
+static void handshakes_start_a_few_at_a_time_and_in_order(void **state)
+{
+    (void)state;
+    struct scene s;
+    struct tls_server *server;
+    struct handshake burst[10];
+    scene_init(&s);
+    struct tls_files files = {.cert = certs.cert, .key = certs.key};
+    assert_int_equal(tls_server_new(&server, &files, 1, NULL, NULL, 0), 0);
+
+    for (int i = 0; i < 10; i++) {
+        burst[i] = s.clients[0];
+        assert_int_equal(tls_server_admit(server, s.t, &burst[i]), i < 8);
+    }
+
+    /* A handshake that fails at once has still cost a signature. */
+    tls_server_release(server, s.t, &burst[0]);
+    assert_int_equal(burst[8].place, HANDSHAKE_QUEUED);
+    tls_server_end_start(server, s.t, &burst[0]);
+    assert_int_equal(burst[8].place, HANDSHAKE_ADMITTED);
+    assert_int_equal(burst[9].place, HANDSHAKE_QUEUED);
+
+    for (int i = 0; i < 10; i++)
+        tls_server_release(server, s.t, &burst[i]);
+    tls_server_delete(server);
+    scene_fini(&s);
+}
+
 static int64_t expiry_of(struct tls_server *server)
 {
     struct build b = BUILD_EMPTY;
@@ -196,6 +224,7 @@ int main(void)
         cmocka_unit_test(time_that_the_server_takes_does_not_count_against_a_client),
         cmocka_unit_test(client_that_stops_waiting_evicts_nobody),
         cmocka_unit_test(replacement_of_a_lost_worker_has_all_places),
+        cmocka_unit_test(handshakes_start_a_few_at_a_time_and_in_order),
         cmocka_unit_test(renewal_that_finds_no_free_descriptor_is_tried_again),
     };
 

@@ -1,5 +1,6 @@
 #include "serve/tls_socket.h"
 
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -130,6 +131,14 @@ void tls_socket_describe(const struct tls_socket *s, struct build *b)
     tls_describe(s->tls, b);
 }
 
+/* Makes the kernel send its pending ACK. In TLS 1.3, no message of the server follows the client's last one.
+ * A client with Nagle's algorithm would hold back its first request until the delayed ACK, for 40 ms. */
+static void acknowledge_now(const struct tls_socket *s)
+{
+    int one = 1;
+    (void)setsockopt(fd_of(s), IPPROTO_TCP, TCP_QUICKACK, &one, sizeof one);
+}
+
 /* Passes the input to the handshake. Returns like tls_handshake. The server's answer is written at once,
  * because the worker may read a thousand other handshakes before this connection's turn. */
 static int advance_handshake(struct tls_socket *s)
@@ -137,6 +146,8 @@ static int advance_handshake(struct tls_socket *s)
     ASSERT(s->handshake.place == HANDSHAKE_ADMITTED);
     size_t unsent = s->wire.len;
     int result = tls_handshake(s->tls);
+    if (s->wire.len == unsent)
+        acknowledge_now(s);
 
     if (result == 0 && s->wire.len > unsent) {
         (void)tls_socket_try_write(s, NULL, 0);

@@ -1,6 +1,9 @@
 /* test_tls_socket.c - the TLS layer of one connection. tests/integration/tls.sh has the real clients. */
 #include "tls_pair.h"
 
+#include <fcntl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include "term/read.h"
 
 #define RECORD_WITH_OVERHEAD (16384 + 64)
@@ -214,6 +217,48 @@ static void description_names_the_version_and_any_client_certificate(void **stat
     }
 }
 
+/* Replaces the sockets of a pair that has not been stepped with the two ends of a TCP connection. */
+static void use_tcp(struct pair *p)
+{
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t len = sizeof address;
+    int listener = socket(AF_INET, SOCK_STREAM, 0), client = socket(AF_INET, SOCK_STREAM, 0);
+    assert_int_equal(bind(listener, (struct sockaddr *)&address, len), 0);
+    assert_int_equal(listen(listener, 1), 0);
+    assert_int_equal(getsockname(listener, (struct sockaddr *)&address, &len), 0);
+    assert_int_equal(connect(client, (struct sockaddr *)&address, len), 0);
+
+    int ends[2] = {accept(listener, NULL, NULL), client};
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(fcntl(ends[i], F_SETFL, O_NONBLOCK), 0);
+        assert_int_equal(dup2(ends[i], p->fds[i]), p->fds[i]);
+        close(ends[i]);
+    }
+    close(listener);
+}
+
+static void end_of_a_tls_1_3_handshake_is_acknowledged_at_once(void **state)
+{
+    (void)state;
+    struct pair p;
+    int acks_at_once = 0;
+    socklen_t len = sizeof acks_at_once;
+    pair_open(&p, &certs, TLS1_3_VERSION, false);
+    use_tcp(&p);
+
+    /* The kernel itself begins to delay its ACKs only if the server has answered quickly. */
+    while (tls_socket_is_handshaking(p.server)) {
+        assert_int_equal(setsockopt(p.fds[0], IPPROTO_TCP, TCP_QUICKACK, &(int){0}, sizeof(int)), 0);
+        pair_step_client(&p);
+        pair_step_server(&p);
+    }
+    assert_string_equal(p.why, "");
+
+    assert_int_equal(getsockopt(p.fds[0], IPPROTO_TCP, TCP_QUICKACK, &acks_at_once, &len), 0);
+    assert_true(acks_at_once);
+    pair_close(&p);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -226,6 +271,7 @@ int main(void)
         cmocka_unit_test(hello_that_is_large_or_has_a_long_list_is_refused),
         cmocka_unit_test(half_of_a_record_is_a_partial_record_until_the_rest_arrives),
         cmocka_unit_test(forged_record_fails_the_session_and_nothing_is_encrypted_afterwards),
+        cmocka_unit_test(end_of_a_tls_1_3_handshake_is_acknowledged_at_once),
         cmocka_unit_test(description_names_the_version_and_any_client_certificate),
     };
 

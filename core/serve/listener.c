@@ -552,12 +552,52 @@ static void refuse(struct thread *t, struct slot *slot, struct msg *spawn, const
     process_refuse_with(t, slot, spawn, code, text);
 }
 
-/* Loads the server's certificate, if it has one. `why` receives the reason for ERR_CONFIG. */
-static int load_certificate(struct thread *t, struct serve_options *o, char *why, size_t why_len)
+/* Sets o->tls to the state of an earlier server with the same address and files, or else to a new one. */
+static int find_or_load_tls(struct listeners *all, struct thread *t, struct serve_options *o, char *why,
+                            size_t why_len)
 {
     const struct sched *sched = t->rt->ports.sched;
+    const struct tls_files *files = &o->tls_files;
     uint32_t workers = o->thread ? 1 : sched->options.workers;
-    return o->tls_files.cert ? tls_server_new(&o->tls, &o->tls_files, workers, t->rt->log, why, why_len) : OK;
+    struct buf key = {0};
+    int err = buf_printf(&key, "%.*s %u %u\n%s\n%s\n%s", (int)o->host.len, o->host.s, o->port, workers,
+                         files->cert, files->key, files->ca ? files->ca : "");
+    if (err)
+        goto out;
+
+    o->tls = smap_get(&all->tls, (const char *)key.data, key.len);
+    if (o->tls) {
+        tls_server_check(o->tls);
+        goto out;
+    }
+
+    struct tls_server *loaded = NULL;
+    err = tls_server_new(&loaded, files, workers, t->rt->log, why, why_len);
+    err = err ? err : smap_put(&all->tls, (const char *)key.data, key.len, loaded);
+    if (err)
+        tls_server_delete(loaded);
+    else
+        o->tls = loaded;
+
+out:
+    buf_fini(&key);
+    return err;
+}
+
+/* Loads the server's certificate, if it has one. If the files have become unusable, a server that has run
+ * before gets its previous certificate, so that an incomplete renewal cannot fail a restart. `why` receives
+ * the reason for ERR_CONFIG. */
+static int load_certificate(struct listeners *all, struct thread *t, struct serve_options *o, char *why,
+                            size_t why_len)
+{
+    if (!o->tls_files.cert)
+        return OK;
+
+    int err = find_or_load_tls(all, t, o, why, why_len);
+
+    /* A restart must not trust an authority that has been removed from `client_ca`. */
+    bool needs_current_files = o->tls_files.ca != NULL;
+    return !err && needs_current_files ? tls_server_get_failure(o->tls, why, why_len) : err;
 }
 
 static void check_certificate(struct thread *t, struct timer *timer)
@@ -650,7 +690,7 @@ void listener_spawn(struct listeners *all, struct thread *t, struct slot *slot, 
         err = ERR_ARGUMENT;
 
     char why[PATH_MAX + 256] = "";
-    err = err ? err : load_certificate(t, o, why, sizeof why);
+    err = err ? err : load_certificate(all, t, o, why, sizeof why);
     if (err) {
         serve_options_unref(o);
         process_refuse_with(t, slot, msg, err, why[0] ? why : NULL);
@@ -709,11 +749,18 @@ void listeners_init(struct listeners *all, struct metrics *metrics)
     pthread_mutex_init(&all->lock, NULL);
     list_init(&all->all);
     smap_init(&all->kept);
+    smap_init(&all->tls);
     all->closed = false;
+}
+
+static void delete_tls_server(void *value)
+{
+    tls_server_delete(value);
 }
 
 void listeners_fini(struct listeners *all)
 {
+    smap_fini_with(&all->tls, delete_tls_server);
     listeners_release(all);
     pthread_mutex_destroy(&all->lock);
 }

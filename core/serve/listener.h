@@ -24,6 +24,9 @@ struct listeners {
     struct list all;  /* guarded by `lock` */
     struct smap kept; /* guarded by `lock`; by address, an int: a stopped listener's socket, or -1 */
     bool closed;      /* guarded by `lock`; if true, new listeners accept no connections */
+    /* The struct tls_server of each server that has run, by address and files. An entry is never removed.
+     * Only the listeners' worker uses this map. */
+    struct smap tls;
 };
 
 void listeners_init(struct listeners *all, struct metrics *metrics);

@@ -126,6 +126,5 @@ void serve_options_unref(struct serve_options *o)
 
     ASSERT(atomic_load_explicit(&o->unsent, memory_order_relaxed) == 0);
     chunk_table_fini(&o->chunks);
-    tls_server_delete(o->tls);
     mem_free(o);
 }

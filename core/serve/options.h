@@ -73,7 +73,7 @@ struct serve_options {
     uint64_t write_timeout_ms;       /* time allowed for a client to read some pending output */
     struct chunk_table chunks;       /* the output that the send queues share */
     struct tls_files tls_files;      /* `cert` is NULL without TLS */
-    struct tls_server *tls;          /* NULL without TLS; the listener creates it from `tls_files` */
+    struct tls_server *tls;          /* NULL without TLS; owned by struct listeners */
     uint8_t bytes[];
 };
 

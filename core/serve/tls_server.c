@@ -1,6 +1,7 @@
 #include "serve/tls_server.h"
 
 #include <pthread.h>
+#include <stdio.h>
 #include <sys/ioctl.h>
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -73,6 +74,16 @@ void tls_server_check(struct tls_server *s)
     pthread_mutex_lock(&s->lock);
     tls_context_check(s->context);
     pthread_mutex_unlock(&s->lock);
+}
+
+int tls_server_get_failure(struct tls_server *s, char *why, size_t why_len)
+{
+    pthread_mutex_lock(&s->lock);
+    const char *failure = tls_context_failure(s->context);
+    if (failure)
+        snprintf(why, why_len, "%s", failure);
+    pthread_mutex_unlock(&s->lock);
+    return failure ? ERR_CONFIG : OK;
 }
 
 void tls_server_build_chain(struct tls_server *s, struct build *b)

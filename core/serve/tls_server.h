@@ -57,6 +57,8 @@ void tls_server_delete(struct tls_server *s);
 int tls_server_accept(struct tls_server *s, struct buf *wire, struct tls **out);
 /* Like tls_context_check. */
 void tls_server_check(struct tls_server *s);
+/* Returns ERR_CONFIG, with the reason in `why`, if the last reload of the files has failed. */
+int tls_server_get_failure(struct tls_server *s, char *why, size_t why_len);
 /* Builds the server's chain like tls_build_chain. */
 void tls_server_build_chain(struct tls_server *s, struct build *b);
 /* Adds the field `certificate_error` to an open map, if the last reload of the files has failed. */

@@ -1089,7 +1089,7 @@ row "certificate_expiring" {
 
 row "certificate_unusable" {
   severity = "degraded", ready = true, needs = "nodes",
-  shows = { "^a$", "would fail its next start: cannot use the key .*a%.key", "^dozor logs certificate$" },
+  shows = { "^a$", "would fail when its node starts again: cannot use the key .*a%.key", "^dozor logs certificate$" },
   cause = function(w)
     issue_certificate(w, "36500")
     w.start("a", [[join() dozor.behaviors.register("quiet", { init = function() return {} end })

@@ -224,6 +224,32 @@ a_reload_keeps_the_port_open_and_is_undone_if_a_file_is_unusable() {
   end_load
 }
 
+a_restart_during_an_incomplete_renewal_keeps_the_previous_certificate() {
+  start_node
+  install_key second
+
+  write_config "" "max_pending = 10"
+  run 0 "$dozor" reload
+  run 0 "$dozor" restart servers/web
+  [ "$(served_name)" = first ] || fail "the previous certificate is not in use"
+  run 1 "$dozor" status
+  expect out certificate_unusable
+
+  install_cert second
+  [ "$(served_name)" = second ] || fail "the renewed pair is not in use"
+}
+
+a_restart_does_not_keep_the_previous_authorities() {
+  cp "$pki/devices.pem" "$work/app/clients.pem"
+  start_node "client_ca = 'clients.pem'"
+  admits_meter() { get --cert "$pki/meter-7.pem" --key "$pki/meter-7.key" "$url/" >/dev/null 2>&1; }
+  admits_meter || fail "the client is refused"
+
+  : >"$work/app/clients.pem"
+  run 1 "$dozor" restart servers/web
+  ! admits_meter || fail "a client of the removed authority gets in"
+}
+
 is_closed() { ! (: <"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
 a_graceful_stop_finishes_a_response_in_progress() {
@@ -385,6 +411,8 @@ run_tests \
   client_ca_admits_only_its_own_certificates \
   a_renewal_under_load_needs_no_command_and_survives_a_half_written_pair \
   a_reload_keeps_the_port_open_and_is_undone_if_a_file_is_unusable \
+  a_restart_during_an_incomplete_renewal_keeps_the_previous_certificate \
+  a_restart_does_not_keep_the_previous_authorities \
   a_graceful_stop_finishes_a_response_in_progress \
   a_graceful_stop_answers_all_messages_of_an_incomplete_record \
   a_stream_keeps_its_order_through_a_full_socket \

@@ -228,7 +228,7 @@ local function check_servers(add, node, servers)
     end
 
     if server.certificate_error then
-      local form = "the server on %s would fail its next start: %s"
+      local form = "the server on %s would fail when its node starts again: %s"
       local cause = form:format(server.address, server.certificate_error)
       add("certificate_unusable", node, text.line(cause, 280), "dozor logs certificate")
     end

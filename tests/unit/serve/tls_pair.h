@@ -148,6 +148,7 @@ static inline void pair_close(struct pair *p)
     close(p->fds[1]);
     buf_fini(&p->server_got);
     buf_fini(&p->client_got);
+    tls_server_delete(p->options->tls);
     serve_options_unref(p->options);
     stepped_fini(&p->runtime);
 }

@@ -549,6 +549,11 @@ static bool files_changed(struct tls_context *c)
     return changed;
 }
 
+static bool has_expired(const SSL_CTX *ctx)
+{
+    return unix_time(X509_get0_notAfter(SSL_CTX_get0_certificate(ctx))) <= time(NULL);
+}
+
 /* Loads the files for use by new connections. Existing connections keep their certificates. */
 static int read_files(struct tls_context *c, char *why, size_t why_len)
 {
@@ -564,6 +569,13 @@ static int read_files(struct tls_context *c, char *why, size_t why_len)
     if (bad)
         describe_file_error(bad, path, why, why_len);
     c->is_reload_pending = bad && lacked_descriptor();
+
+    /* A server keeps its valid certificate if an expired one is copied over it. */
+    bool renews_server = ctx && !bad && c->ctx && c->peers == PEERS_CLIENTS && c->chain_len > 0;
+    if (renews_server && has_expired(ctx) && !has_expired(c->ctx)) {
+        bad = "the certificate has expired";
+        snprintf(why, why_len, "%s: %s", c->files[CERT].path, bad);
+    }
 
     ERR_clear_error();
     if (!ctx || bad) {

@@ -216,6 +216,20 @@ static void renewal_that_finds_no_free_descriptor_is_tried_again(void **state)
     scene_fini(&s);
 }
 
+static void expired_certificate_does_not_replace_a_valid_one(void **state)
+{
+    (void)state;
+    struct scene s;
+    scene_init(&s);
+    int64_t before = expiry_of(s.server);
+    certificates_renew(&certs, -3600, NULL);
+    assert_int_equal(expiry_of(s.server), before);
+
+    certificates_renew(&certs, 3 * CERTIFICATES_YEAR, NULL);
+    assert_true(expiry_of(s.server) > before);
+    scene_fini(&s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -226,6 +240,7 @@ int main(void)
         cmocka_unit_test(replacement_of_a_lost_worker_has_all_places),
         cmocka_unit_test(handshakes_start_a_few_at_a_time_and_in_order),
         cmocka_unit_test(renewal_that_finds_no_free_descriptor_is_tried_again),
+        cmocka_unit_test(expired_certificate_does_not_replace_a_valid_one),
     };
 
     certificates_make(&certs);

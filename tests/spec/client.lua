@@ -2,6 +2,7 @@
 ---   send(text)              sends immediately
 ---   receive(pattern)        waits for a match, then consumes and returns the input up to the end of the match; nil if closed
 ---   ended()                 waits until the other side has closed, and returns the remaining input
+---   pause(), resume()       stop reading, and read again
 ---   finish()                closes this side for sending
 ---   vanish()                drops all incoming packets from now on, like a machine that has lost power
 ---   close()
@@ -27,6 +28,15 @@ function M.connect(port, room)
   end
   local err = dozor.await(function(done) self.socket:connect("127.0.0.1", port, done) end, LIMIT_MS)
   assert(not err, err)
+  return self:resume()
+end
+
+function Connection:pause()
+  self.socket:read_stop()
+  return self
+end
+
+function Connection:resume()
   self.socket:read_start(function(failure, data)
     self.text = self.text .. (data or "")
     self.over = self.over or failure ~= nil or data == nil

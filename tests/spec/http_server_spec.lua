@@ -14,6 +14,7 @@ local function start(options)
 end
 
 local ended = 0 -- the number of "spec_page" processes that have exited
+local large_responses = 0
 
 dozor.behaviors.register("spec_page", {
   init = function(connection) return { count = 0, connection = connection.pid } end,
@@ -48,6 +49,10 @@ dozor.behaviors.register("spec_page", {
       return response { status = 302, headers = { location = "/", ["Set-Cookie"] = { "a=1", "b=2" }, ["content-length"] = 7 } }
     end,
     ["GET /html"] = function() return response { headers = { ["content-type"] = "text/html" }, body = "<p>" } end,
+    ["GET /bytes/:count"] = function(request)
+      large_responses = large_responses + 1
+      return ("x"):rep(tonumber(request.params.count))
+    end,
     ["GET /gone"] = function() return response { status = 204 } end,
     ["GET /last"] = function() return response { headers = { connection = "close" }, body = { 1 } } end,
     ["GET /null"] = function() return dozor.json.null end,
@@ -825,6 +830,26 @@ describe("dozor.http.files", function()
       collectgarbage "restart"
       truthy(is_closed, "the file closed")
     end)
+  end)
+end)
+
+describe("a stopping server", function()
+  it("closes a connection that stays open after a response which was in progress", function()
+    local HOUR_MS, BYTES = 3600000, 12e6 -- more than the sockets can hold
+    local server, port = start { idle_timeout_ms = HOUR_MS, message_timeout_ms = HOUR_MS, write_timeout_ms = HOUR_MS }
+    local c = client.connect(port, 262144):pause()
+    local before = large_responses
+    c:send(GET:format("/bytes/" .. BYTES))
+    wait_until(function() return large_responses > before end)
+
+    local stopper = dozor.spawn(function() dozor.stop(server, "shutdown", HOUR_MS) end)
+    wait_until(function() return not pcall(function() client.connect(port):close() end) end)
+
+    local _, headers = receive(c:resume(), true)
+    equal(headers.connection, nil)
+    equal(#c:ended(), BYTES)
+    wait_until(function() return not dozor.alive(stopper) end)
+    client.close_all()
   end)
 end)
 

@@ -111,12 +111,18 @@ static inline void server_thread_stop(void *ctx, struct worker *w)
     world_thread_stop(ctx, w);
 }
 
-static inline void server_world(struct world *world, uint32_t workers)
+/* The caller starts the scheduler. */
+static inline void server_world_init(struct world *world, uint32_t workers)
 {
     world_init(world, workers, true);
     listeners_init(&server_listeners, NULL);
     world->rt.ports.spawn = server_spawn;
     world->sched.hooks.thread_stop = server_thread_stop;
+}
+
+static inline void server_world(struct world *world, uint32_t workers)
+{
+    server_world_init(world, workers);
     assert_int_equal(sched_start(&world->sched), 0);
 }
 

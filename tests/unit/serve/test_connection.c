@@ -58,12 +58,149 @@ static void a_message_that_is_too_long_ends_its_connection_only(void **state)
     world_stop(&world);
 }
 
+/* --- a slow client of a stopping server, on a clock that the test advances --- */
+
+#define REPLY_BYTES 32768 /* fits into the server's socket */
+#define PIECE_BYTES 8192  /* does not fit into the client's socket */
+
+struct slow_scene {
+    struct world world;
+    int client;
+    int bystander; /* a client of another server on the same worker */
+};
+
+static _Atomic uint64_t manual_ns;
+
+/* Each reading takes 1 us, or an idle worker would never stop spinning. */
+static uint64_t read_manual_clock(void *ctx)
+{
+    (void)ctx;
+    return atomic_fetch_add(&manual_ns, 1000);
+}
+
+/* Returns when the worker has run for several rounds, and so has handled its input and its due timers. */
+static void settle(struct slow_scene *s)
+{
+    for (int i = 0; i < 5; i++)
+        assert_true(server_echoes(s->bystander, "1\n", 2));
+}
+
+static void pass_grace_period(struct slow_scene *s)
+{
+    settle(s);
+    atomic_fetch_add(&manual_ns, UINT64_C(1100000000));
+    settle(s);
+}
+
+static int connect_with_small_buffer(int port)
+{
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &(int){2048}, sizeof(int)), 0);
+    wait_until(connect(fd, (struct sockaddr *)&address, sizeof address) == 0);
+    time_limit_reads(fd);
+    return fd;
+}
+
+/* Stops a server whose reply to `client` is in the kernel. */
+static void stop_during_reply(struct slow_scene *s)
+{
+    static char line[REPLY_BYTES];
+    struct test_options options = usual_options;
+    options.max_message_bytes = REPLY_BYTES;
+    server_world_init(&s->world, 1);
+    atomic_store(&manual_ns, env_now_ns(&s->world.env));
+    s->world.env.now_ns = read_manual_clock;
+    assert_int_equal(sched_start(&s->world.sched), 0);
+
+    options.port = reserved_port();
+    server_start(&s->world, &options);
+    s->bystander = server_connect((int)options.port);
+    options.port = reserved_port();
+    struct pid listener = server_start(&s->world, &options);
+    s->client = connect_with_small_buffer((int)options.port);
+
+    memset(line, 'x', sizeof line);
+    line[sizeof line - 1] = '\n';
+    assert_int_equal(send(s->client, line, sizeof line, 0), sizeof line);
+    assert_int_equal(server_receive(s->client, line, 1, MSG_PEEK), 1);
+
+    proc_send_stop(&s->world.foreign, PID_NONE, listener, s->world.rt.reasons[REASON_SHUTDOWN], AN_HOUR_MS);
+    settle(s);
+}
+
+static void read_piece(struct slow_scene *s)
+{
+    char piece[PIECE_BYTES];
+    assert_int_equal(server_receive(s->client, piece, sizeof piece, MSG_WAITALL), sizeof piece);
+}
+
+static void send_heartbeat(struct slow_scene *s)
+{
+    assert_int_equal(send(s->client, "beat\n", 5, MSG_NOSIGNAL), 5);
+}
+
+static void slow_scene_fini(struct slow_scene *s)
+{
+    close(s->client);
+    close(s->bystander);
+    world_stop(&s->world);
+}
+
+static void stop_waits_for_a_client_that_reads_and_sends_heartbeats(void **state)
+{
+    (void)state;
+    struct slow_scene s = {0};
+    stop_during_reply(&s);
+
+    for (int left = REPLY_BYTES; left > 0; left -= PIECE_BYTES) {
+        assert_int_equal(atomic_load(&s.world.done), 0);
+        send_heartbeat(&s);
+        read_piece(&s);
+        pass_grace_period(&s);
+    }
+    slow_scene_fini(&s);
+}
+
+static void stop_does_not_wait_for_a_client_that_only_sends(void **state)
+{
+    (void)state;
+    struct slow_scene s = {0};
+    stop_during_reply(&s);
+
+    /* The client's kernel may acknowledge its first bytes during the first period. */
+    send_heartbeat(&s);
+    for (int i = 0; i < 3; i++)
+        pass_grace_period(&s);
+    assert_true(world_reaches(&s.world.done, 1));
+    slow_scene_fini(&s);
+}
+
+static void stop_leaves_the_reply_of_a_silent_client_to_the_kernel(void **state)
+{
+    (void)state;
+    struct slow_scene s = {0};
+    stop_during_reply(&s);
+
+    read_piece(&s);
+    pass_grace_period(&s);
+    assert_true(world_reaches(&s.world.done, 1));
+
+    for (int left = REPLY_BYTES - PIECE_BYTES; left > 0; left -= PIECE_BYTES)
+        read_piece(&s);
+    slow_scene_fini(&s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(requests_beyond_the_limit_wait_and_all_are_answered_in_order),
         cmocka_unit_test(half_closed_client_gets_its_replies_before_the_close),
         cmocka_unit_test(a_message_that_is_too_long_ends_its_connection_only),
+        cmocka_unit_test(stop_waits_for_a_client_that_reads_and_sends_heartbeats),
+        cmocka_unit_test(stop_does_not_wait_for_a_client_that_only_sends),
+        cmocka_unit_test(stop_leaves_the_reply_of_a_silent_client_to_the_kernel),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

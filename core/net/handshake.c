@@ -627,7 +627,7 @@ static struct version_range refuser_versions(const struct frame *frame)
 }
 
 /* Checks the answer to a probe, whose data is in conn->detail. Returns REFUSAL_IDENTITY if the answer names a
- * node, and then leaves only that node's id in conn->detail. */
+ * node that can be dialled, and then leaves only that node's id in conn->detail. */
 static enum refusal read_identity(struct conn *conn, enum refusal why)
 {
     char *id = conn->detail, host[256];
@@ -641,7 +641,18 @@ static enum refusal read_identity(struct conn *conn, enum refusal why)
     } else if (why != REFUSAL_IDENTITY) {
         return why;
     }
-    return hello_parse_id(id, host, &port) ? REFUSAL_GARBAGE : REFUSAL_IDENTITY;
+    if (hello_parse_id(id, host, &port))
+        return REFUSAL_GARBAGE;
+
+    const char *own_address = strchr(conn->hub->self.id, '@');
+    bool has_own_address = own_address && strcmp(strchr(id, '@'), own_address) == 0;
+    if (!has_own_address)
+        return REFUSAL_IDENTITY;
+
+    /* Another node has answered, but a dial of its id would lead back to this node. */
+    size_t len = strlen(id);
+    snprintf(id + len, sizeof(conn->detail) - len, " is there, but its id has this node's own address");
+    return REFUSAL_TAKEN;
 }
 
 static void receive_refusal(struct conn *conn, const struct frame *frame)

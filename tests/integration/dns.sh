@@ -203,12 +203,30 @@ a_supervisor_that_loses_its_name_when_nodes_meet_says_so() {
   wait_until is_logged || fail "it is not logged"
 }
 
+nodes_whose_ids_have_one_address_say_so() {
+  start_dns
+  publish 1 2 3
+  start_node a 1 NODE=a@127.0.0.1:4369 "DOZOR_LISTEN=$(host_of 1):4369"
+  start_node b 2 NODE=b@127.0.0.1:4369 "DOZOR_LISTEN=$(host_of 2):4369" PASSIVE=1
+  deploy twin "$work"/{cluster.lua,secret}
+  start twin "$on_machine" "$work/machines/twin" \
+    env NODE=a@127.0.0.1:4369 "DOZOR_LISTEN=$(host_of 3):4369" PASSIVE=1 "$dozor" up --node a cluster.lua
+
+  local n
+  for n in 2 3; do
+    wait_until grep -q "warn .*$(ip_of $n).*its id has this node's own address" "$work/a.log" || fail "address $n is not logged"
+  done
+  more_lookups 10
+  [ "$(grep -c "own address" "$work/a.log")" = 2 ] || fail "it is logged again"
+}
+
 for family in "${families[@]}"; do
   echo "IPv$family"
   run_tests \
     nodes_form_a_cluster_and_survive_a_rollout_a_loss_and_scaling_to_zero \
     silent_dns_neither_splits_the_cluster_nor_delays_a_stop \
     a_strangers_address_is_logged_once_and_harms_nothing \
+    nodes_whose_ids_have_one_address_say_so \
     a_certificate_must_be_valid_for_the_id_that_was_found \
     a_node_without_discovery_is_found_also_after_its_restart \
     a_supervisor_that_loses_its_name_when_nodes_meet_says_so

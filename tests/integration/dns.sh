@@ -220,6 +220,24 @@ nodes_whose_ids_have_one_address_say_so() {
   [ "$(grep -c "own address" "$work/a.log")" = 2 ] || fail "it is logged again"
 }
 
+connected_nodes_with_host_names_are_not_probed_again() {
+  start_dns
+  printf '%s nodes.shop.test %s.shop.test\n' "$(ip_of 1)" a "$(ip_of 2)" b >"$work/hosts"
+  kill -HUP "$dns"
+  start_node a 1 NODE=a@a.shop.test:4369 "DOZOR_LISTEN=$(host_of 1):4369"
+  start_node b 2 NODE=b@b.shop.test:4369 "DOZOR_LISTEN=$(host_of 2):4369" PASSIVE=1
+  form_one_cluster a b
+
+  dials() { awk '/^Tcp: [0-9]/ { print $6 }' /proc/net/snmp; } # ActiveOpens, of this namespace
+  ten_rounds_dial_nothing() {
+    local before
+    before=$(dials)
+    more_lookups 10
+    [ "$(dials)" = "$before" ]
+  }
+  wait_until ten_rounds_dial_nothing || fail "the probes go on"
+}
+
 for family in "${families[@]}"; do
   echo "IPv$family"
   run_tests \
@@ -227,6 +245,7 @@ for family in "${families[@]}"; do
     silent_dns_neither_splits_the_cluster_nor_delays_a_stop \
     a_strangers_address_is_logged_once_and_harms_nothing \
     nodes_whose_ids_have_one_address_say_so \
+    connected_nodes_with_host_names_are_not_probed_again \
     a_certificate_must_be_valid_for_the_id_that_was_found \
     a_node_without_discovery_is_found_also_after_its_restart \
     a_supervisor_that_loses_its_name_when_nodes_meet_says_so

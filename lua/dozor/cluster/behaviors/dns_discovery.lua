@@ -28,27 +28,43 @@ local function check_options(options)
   end
 end
 
---- Dials each address at this node's port, unless a node is connected there already.
-local function connect_to(addresses)
-  local nodes, is_connected = dozor.cluster.nodes(), {}
+local function format_address(ip, port) return (ip:find ":" and "[%s]:%d" or "%s:%d"):format(ip, port) end
+
+--- Returns the set of the nodes' addresses. An id may contain a host name, which is resolved once for each
+--- incarnation. `cache.ips` holds the results for the nodes of the previous call.
+local function addresses_of(nodes, cache)
+  local addresses, ips = {}, {}
   for _, node in ipairs(nodes) do
-    is_connected[node.host .. ":" .. node.port] = true
+    local key = ("%s %.0f"):format(node.id, node.incarnation)
+    ips[key] = cache.ips[key] or io.resolve(node.host:match "^%[(.*)%]$" or node.host, math.huge) or {}
+    for _, ip in ipairs(ips[key]) do
+      addresses[format_address(ip, node.port)] = true
+    end
   end
 
+  cache.ips = ips
+  return addresses
+end
+
+--- Dials each address at this node's port, unless a node is connected there already.
+local function connect_to(addresses, cache)
+  local nodes = dozor.cluster.nodes()
+  local is_connected = addresses_of(nodes, cache)
+
   for _, ip in ipairs(addresses) do
-    local address = (ip:find ":" and "[%s]:%d" or "%s:%d"):format(ip, nodes[1].port)
+    local address = format_address(ip, nodes[1].port)
     if not is_connected[address] then dozor.cluster.connect(address) end
   end
 end
 
 --- Resolves the name once, and connects. Returns what has gone wrong, if anything. A lookup has no time limit
 --- besides the resolver's own, so that silent name servers cannot make lookups pile up.
-local function discover(name)
+local function discover(name, cache)
   local addresses, why = io.resolve(name, math.huge)
   if not addresses then return "cannot resolve the name: " .. why end
 
   -- This fails if too many addresses are silent, or if the node has left the cluster.
-  local ok, err = pcall(connect_to, addresses)
+  local ok, err = pcall(connect_to, addresses, cache)
   if not ok and dozor.cluster.status() == "running" then
     return "cannot dial all addresses: " .. errors.reason_text(err)
   end
@@ -56,9 +72,10 @@ end
 
 --- Logs only when the outcome changes.
 local function keep_discovering(name, every_ms)
+  local cache = { ips = {} }
   local last_failure
   while true do
-    local failure = discover(name)
+    local failure = discover(name, cache)
     if failure and failure ~= last_failure then
       dozor.log.warn("discovery by DNS has failed; still trying", { name = name, reason = failure })
     elseif last_failure and not failure then

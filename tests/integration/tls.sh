@@ -378,7 +378,9 @@ the_chargers_example_compares_a_certificate_with_the_id_in_the_path() {
     fail "a client can claim another's id"
 }
 
-# Each of these clients announces the longest ClientHello, for which OpenSSL would hold about 150 KiB.
+# Each of these clients announces the longest ClientHello, for which OpenSSL would hold about 150 KiB, or 1.5 GiB in all.
+# A fixed mmap threshold makes glibc return each of these buffers when it is freed. The peak then measures the memory in use, and
+# not the heap's fragmentation, which grows with every round of evictions and so with the machine's load.
 stalled_handshakes_take_bounded_memory_and_lock_nobody_out() {
   [ "$(ulimit -Hn)" -ge 11000 ] || { echo "  left out: it needs 11,000 file descriptors"; return; }
   write stall.lua <<'LUA'
@@ -391,7 +393,7 @@ end
 print "stalled"
 dozor.sleep "infinity"
 LUA
-  start_node "" "max_connections = 20000, message_timeout_ms = 600000"
+  MALLOC_MMAP_THRESHOLD_=16384 start_node "" "max_connections = 20000, message_timeout_ms = 600000"
   start stall "$dozor" run "$work/stall.lua" "$port"
   wait_until 60 says stall stalled || fail "the clients do not connect"
 
@@ -399,7 +401,8 @@ LUA
   wait_until says node "handshake has stalled while other clients wait" || fail "no eviction is logged"
   local peak_mib=$(($(awk '/VmHWM/ { print $2 }' "/proc/$node/status") / 1024))
   echo "  the node has used $peak_mib MiB"
-  [ "$peak_mib" -lt 250 ] || fail "the limit does not hold"
+  # servers.md allows the handshakes 160 MiB. The node and 10,000 connections take 26, and the rest is for the small blocks' gaps.
+  [ "$peak_mib" -lt 220 ] || fail "the limit does not hold"
 }
 
 run_tests \

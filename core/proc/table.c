@@ -79,7 +79,7 @@ int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t nod
     ASSERT(gen % 2 == 0);
 
     s->proc = NULL;
-    s->node = node;
+    atomic_store_explicit(&s->node, node, memory_order_relaxed);
     atomic_store_explicit(&s->load, generation_tag(gen + 1), memory_order_relaxed);
     atomic_store_explicit(&s->load_local, 0, memory_order_relaxed);
     atomic_store_explicit(&s->dropped, 0, memory_order_relaxed);
@@ -218,7 +218,7 @@ bool table_next(const struct table *t, uint32_t *index, struct pid *pid)
         if (gen % 2 == 0 || table_rank(s) != RANK_USER)
             continue;
 
-        *pid = (struct pid){s->node, *index, gen};
+        *pid = (struct pid){table_node(s), *index, gen};
         return true;
     }
     return false;

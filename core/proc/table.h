@@ -40,7 +40,7 @@ struct slot {
         uint32_t next_free; /* used while the slot is free; protected by the table's lock */
     };
     uint32_t index;
-    uint32_t node;            /* the node number in the process's pid */
+    _Atomic uint32_t node;    /* the node number in the process's pid; see table_node */
     _Atomic uint32_t dropped; /* casts and sends dropped because the mailbox was full */
     _Atomic uint8_t named;    /* the process has registered names (names.h) */
     _Atomic uint8_t rank;     /* enum rank */
@@ -267,5 +267,12 @@ static inline void table_give_back_local(struct slot *s, uint32_t bytes)
 /* Iterates over the pids of all live, visible processes in slot order. Set *index to 0 before the first call.
  * Returns false after the last process. */
 bool table_next(const struct table *t, uint32_t *index, struct pid *pid);
+
+/* Any thread. relaxed: a reader that races with the slot's reuse has an old generation, so it builds the pid
+ * of a dead process with either number. */
+static inline uint32_t table_node(const struct slot *s)
+{
+    return atomic_load_explicit(&s->node, memory_order_relaxed);
+}
 
 #endif

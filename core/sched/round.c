@@ -23,7 +23,7 @@ struct pid worker_running(struct worker *w)
     uint64_t turn = atomic_load_explicit(&w->turn, memory_order_acquire);
     uint64_t running = atomic_load_explicit(&w->turn_of, memory_order_relaxed);
     struct slot *slot = turn && running ? table_slot(&w->thread.rt->table, (uint32_t)(running >> 32)) : NULL;
-    return slot ? (struct pid){slot->node, slot->index, (uint32_t)running} : PID_NONE;
+    return slot ? (struct pid){table_node(slot), slot->index, (uint32_t)running} : PID_NONE;
 }
 
 bool sched_slice_over(struct worker *w)

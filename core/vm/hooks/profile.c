@@ -37,7 +37,7 @@ static struct pid receiver_of(struct vm_shared *shared)
     uint64_t key = atomic_load_explicit(&shared->profiler.receiver, memory_order_seq_cst);
     struct pid pid = {.slot = (uint32_t)(key >> 32), .gen = (uint32_t)key};
     const struct slot *slot = table_find(&shared->rt->table, pid);
-    return slot ? (struct pid){slot->node, pid.slot, pid.gen} : PID_NONE;
+    return slot ? (struct pid){table_node(slot), pid.slot, pid.gen} : PID_NONE;
 }
 
 static bool set_timer(const struct vm *vm, long period_ns)

@@ -463,12 +463,17 @@ static void describe_file_error(const char *bad, const char *path, char *why, si
 {
     unsigned long first = ERR_peek_error();
     bool locked = ERR_GET_REASON(first) == ERR_R_INTERRUPTED_OR_CANCELLED; /* caused by no_passphrase */
+    bool is_malformed = ERR_GET_REASON(first) == ERR_R_UNSUPPORTED ||
+                        (ERR_GET_LIB(first) == ERR_LIB_PEM && ERR_GET_REASON(first) == PEM_R_BAD_END_LINE);
+
     const char *reason =
         ERR_SYSTEM_ERROR(first) ? strerror((int)ERR_GET_REASON(first)) : ERR_reason_error_string(first);
     if (locked)
         reason = "the file is encrypted, and passphrases are not supported";
     else if (ERR_GET_LIB(first) == ERR_LIB_PEM && ERR_GET_REASON(first) == PEM_R_NO_START_LINE)
         reason = "the file contains none in PEM format";
+    else if (is_malformed)
+        reason = "the file is incomplete, or not in a supported PEM format";
     else if (ERR_GET_LIB(first) == ERR_LIB_X509 && ERR_GET_REASON(first) == X509_R_KEY_VALUES_MISMATCH)
         reason = "it does not belong to the certificate";
     snprintf(why, why_len, "cannot use %s %s: %s", bad, path, reason ? reason : "unknown reason");

@@ -24,8 +24,8 @@
 --- replaced. If the replacement fails to start, the pool logs the failure and retries. The delay between
 --- attempts doubles from 100 ms up to 5 s.
 ---
---- A pool stops its members one after another. Each gets what is left of the pool's shutdown_timeout_ms, or
---- 5 s if that is longer or the pool's limit is "infinity".
+--- A pool stops its members one after another. Each gets three quarters of what is left of the pool's
+--- shutdown_timeout_ms, or 5 s if that is longer or the pool's limit is "infinity".
 
 local dozor = require "dozor"
 local pool = require "dozor.pool"

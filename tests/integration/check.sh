@@ -495,6 +495,13 @@ every_built_in_behaviour_refuses_a_misspelt_option() {
   done
 }
 
+a_spec_without_a_config_may_mean_another_behaviour_of_that_name() {
+  project
+  write app/specs/top.lua <<<'return { children = { { id = "c", behavior = "cache", args = { { dir = "/x" } } } } }'
+  run 0 "$dozor" check app/specs/top.lua
+  expect err "warning: children[1].args: options: unknown key 'dir'"
+}
+
 the_args_of_members_and_handlers_are_examined() {
   project
   local outer
@@ -578,6 +585,7 @@ run_tests \
   a_module_may_forbid_new_globals \
   an_unknown_option_of_a_program_is_reported \
   every_built_in_behaviour_refuses_a_misspelt_option \
+  a_spec_without_a_config_may_mean_another_behaviour_of_that_name \
   the_args_of_members_and_handlers_are_examined \
   every_checked_behaviour_has_its_args_examined \
   an_entity_needs_a_shared_supervisor \

@@ -62,7 +62,7 @@ an_invalid_file_is_refused_before_anything_stops() {
   for words in "check cluster.lua" reload "restart app/web" "restart app"; do
     # shellcheck disable=SC2086 # several words
     ! "$dozor" $words >out.log 2>&1 || fail "$words accepts it"
-    expect out "app.env: line 2: only \${NAME} of an earlier line is expanded"
+    expect out "app.env: line 2: only \${NAME}, with braces, is expanded"
     ! says out dummy- || fail "$words shows the line"
   done
 

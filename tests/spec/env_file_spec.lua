@@ -29,9 +29,9 @@ describe("env_file", function()
 
   it("refuses what readers disagree about, by its line's number and without its text", function()
     local PROBLEMS = {
-      ["A=dummy$HOME"] = "earlier line",
+      ["A=dummy$HOME"] = "with braces",
       ['A="dummy${x}"'] = "earlier line",
-      ["A=dummy$1"] = "earlier line",
+      ["A=dummy$1"] = "with braces",
       ["A=dummy\\n"] = "backslash",
       ["OPTIND=dummy"] = "number",
       ["A=dummy#x"] = "comment",

@@ -27,7 +27,8 @@ local function expand(value, file)
     return file.variables[name] and "x"
   end)
 
-  if unexpanded:find "%$[%w_{(]" then return nil, "only ${NAME} of an earlier line is expanded" .. ADVICE end
+  if unexpanded:find(REFERENCE) then return nil, "no earlier line sets the name in ${NAME}" .. ADVICE end
+  if unexpanded:find "%$[%w_{(]" then return nil, "only ${NAME}, with braces, is expanded" .. ADVICE end
   if unexpanded:find "\\" then return nil, "a backslash is not an escape" .. ADVICE end
   if file.inserted_bytes > MAX_BYTES then
     return nil, ("it expands to more than %d bytes"):format(MAX_BYTES)

@@ -145,6 +145,13 @@ static inline bool pid_same(const struct nodes *n, struct pid a, struct pid b)
     return a.slot == b.slot && a.gen == b.gen &&
            (a.node == b.node || nodes_resolve(n, a.node) == nodes_resolve(n, b.node));
 }
+/* True for this host, and for any host that has not been declared down. Any thread may call this function, but
+ * the result may be stale immediately. */
+static inline bool nodes_has_session(const struct nodes *n, uint32_t number)
+{
+    uint32_t host = nodes_resolve(n, number);
+    return host == 0 || atomic_load_explicit(&nodes_get(n, host)->route, memory_order_relaxed);
+}
 /* True for this host, and for any host that has a session and is not suspected of having failed. Any thread
  * may call this function, but the result may be stale immediately. */
 static inline bool nodes_is_connected(const struct nodes *n, uint32_t number)

@@ -549,6 +549,8 @@ static void refuse(struct thread *t, struct slot *slot, struct msg *spawn, const
         code = ERR_ADDRINUSE;
     else if (err == EINVAL)
         code = ERR_ARGUMENT;
+    else if (err == EMFILE || err == ENFILE)
+        code = ERR_OVERLOADED; /* it must not count towards a restart limit */
     process_refuse_with(t, slot, spawn, code, text);
 }
 

@@ -74,6 +74,9 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
     bool internal = s->what == SPAWN_BEHAVIOR && s->name.s[0] == '@'; /* available in every Lua state */
     if (internal && listener_is(s) && vm->shared->sched) {
         int worker = sched_listener_worker(vm->shared->sched);
+        if (worker == ERR_IO)
+            vm_raise(L, ERR_OVERLOADED,
+                     "cannot start the listeners' thread: out of file descriptors or threads");
         if (worker < 0)
             vm_raise(L, worker, "cannot start the listeners' thread: %s", err_text(worker));
         return (uint32_t)worker;
@@ -569,7 +572,10 @@ static int awaits(lua_State *L)
         return vm_raise_argument(L, "from", "the `from` of a call", 1);
     const struct proc *p = vm_self(L);
     const struct msg *call = calls_find(&p->calls, from.owner, from.num);
-    lua_pushboolean(L, call && !deadline_is_abandoned(p, call));
+
+    /* A caller on a lost node cannot report that it has stopped waiting. */
+    bool is_reachable = call && nodes_has_session(&vm_rt(L)->nodes, call->from.node);
+    lua_pushboolean(L, is_reachable && !deadline_is_abandoned(p, call));
     return 1;
 }
 

@@ -260,9 +260,9 @@ function dozor.fencing_token() end
 function dozor.call_all(dests, msg, options) end
 
 ---Returns true if the caller is still waiting for the reply. Returns false once the caller has timed out,
----received a reply or ended. Only the process that received the call can use this function. For a call with
----a request id, a repeat that is waiting counts too. After false, a repeat runs the handler again, so do not
----act on the old call any more.
+---received a reply or ended, and while its node is down. Only the process that received the call can use this
+---function. For a call with a request id, a repeat that is waiting counts too. After false, a repeat runs the
+---handler again, so do not act on the old call any more.
 ---@param from dozor.From
 ---@return boolean
 function dozor.is_waiting(from) end
@@ -632,10 +632,14 @@ function behaviors.get(name) end
 ---**Experimental.**
 ---Returns an `init` that calls `check_args` and then `init`, both with its arguments. `dozor check` and a
 ---reload also call `check_args` with the `args` of each child spec, before anything starts. It may then run
----without a host and on another machine, so it must examine only its arguments, and must not wait. A child is
----refused if `check_args` raises the `bad_argument` of `dozor.check` about a key or a value. An absent or
----empty value may come from a variable that only the node has, so `dozor check` only warns of it, as of any
----other error.
+---without a host and on another machine, so it must examine only its arguments, and must not wait.
+---
+---Use the functions of the module `dozor.check` in it, because only their errors about a key or a value count
+---as certain, and refuse the child. Any other error, such as that of `assert`, is only a warning of
+---`dozor check`. So is an absent or empty value, which may come from a variable that only the node has.
+---
+---    local function check_args(options) dozor.check.options("options", options, { "greeting" }) end
+---    return { init = dozor.behaviors.checked(check_args, function(options) return options end) }
 ---@param check_args fun(...: any)
 ---@param init fun(...: any): any
 ---@return fun(...: any): any

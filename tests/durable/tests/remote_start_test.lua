@@ -43,3 +43,21 @@ for field, name in pairs { supervisor = "never_ready_tree", behavior = "never_re
     test.equal(dozor.receive(0), "terminated")
   end)
 end
+
+test("a caller on a lost node is no longer waiting", function()
+  local node, caller = test.start_node(), nil
+  local server = dozor.spawn {
+    init = function() return {} end,
+    handle_call = function(request, _, from)
+      if request == "is waiting?" then return caller ~= nil and dozor.is_waiting(caller) end
+      caller = from
+      return dozor.NOREPLY
+    end,
+  }
+  dozor.cast(dozor.spawn("forwarder", {}, { node = node }), { to = server, message = "take", timeout_ms = "infinity" })
+  test.eventually(function() return dozor.call(server, "is waiting?") end)
+
+  test.crash_node(node)
+  test.eventually(function() return #dozor.cluster.nodes() == 1 end)
+  test.equal(dozor.call(server, "is waiting?"), false)
+end)

@@ -131,7 +131,8 @@ local function serve()
   if not dozor.whereis "web" then dozor.spawn("http_server", { { port = port, behavior = "web" } }, { name = "web" }) end
 end
 
-M.server = { use = serve }
+--- The error `io` would count towards a restart limit.
+M.server = { use = function() deny_absence("%f[%w]io: ", serve) end }
 
 M.http = {
   prepare = serve,

@@ -354,6 +354,10 @@ LUA
   run 1 "$dozor" run "$work/main.lua" pki/first.key pki/first.pem
   expect err "cannot use the certificate $work/pki/first.key: the file contains none in PEM format"
 
+  head -c 100 "$pki/first.key" >"$pki/half.key"
+  run 1 "$dozor" run "$work/main.lua" pki/first.pem pki/half.key
+  expect err "half.key: the file is incomplete"
+
   openssl pkey -in "$pki/first.key" -aes128 -passout pass:word -out "$pki/locked.key"
   run 1 "$dozor" run "$work/main.lua" pki/first.pem pki/locked.key
   expect err "passphrases are not supported"

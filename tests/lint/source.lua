@@ -4,7 +4,7 @@
 ---   - the includes within a folder form a cycle, or a file is named x_parts.h;
 ---   - x.h declares a function that is defined outside x.c, which could hide a cycle;
 ---   - a file of the core has no unit tests: core/LAYER/FILE.c is mirrored by tests/unit/LAYER/test_FILE.c;
----     a file of core/vm may instead be named in the `Covers:` line of a spec that ctest runs;
+---     a file of core/vm or core/serve may instead be named in the `Covers:` line of a spec that ctest runs;
 ---   - a comment names an identifier that does not exist, usually after a rename;
 ---   - a file's header comment only refers to another file;
 ---   - the Lua modules break a rule of requires.lua, or a pattern breaks the rule of patterns.lua;
@@ -199,15 +199,16 @@ local function is_registered(folder, word)
   return read(("%s/tests/%s/tests.cmake"):format(root, folder)):find("%f[%w_]" .. word .. "%f[^%w_]") ~= nil
 end
 
---- Returns the set of files that specs name in their `Covers:` lines. Only core/vm is called directly from Lua.
+--- Returns the set of files that specs name in their `Covers:` lines. Lua calls core/vm directly, and is a client
+--- of core/serve.
 local function covered_by_specs(sources, exists)
   local covered = {}
   for spec, text in pairs(sources) do
     local name = spec:match("^tests/spec/([%w_]+)_spec%.lua$")
     local paths = name and text:match("\n%-%-%- Covers: ([^\n]+)")
     for path in (paths or ""):gmatch("%S+") do
-      if not (path:find("^core/vm/.*%.c$") and exists[path]) then
-        problem("%s covers %s, which is not a C file in core/vm", spec, path)
+      if not ((path:find("^core/vm/.*%.c$") or path:find("^core/serve/.*%.c$")) and exists[path]) then
+        problem("%s covers %s, which is not a C file in core/vm or core/serve", spec, path)
       elseif not is_registered("spec", name) then
         problem("%s is not registered in tests.cmake beside it", spec)
       else

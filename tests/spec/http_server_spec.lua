@@ -1,4 +1,5 @@
 --- http_server_spec.lua - HTTP requests delivered as messages, and the handling of malformed input.
+--- Covers: core/serve/handler.c core/serve/pipeline.c core/serve/pushes.c
 
 local dozor = require "dozor"
 local client = require "client"

@@ -1,4 +1,5 @@
 --- tcp_server_spec.lua - tcp_server runs a process for each connection, and a turn for each message.
+--- Covers: core/serve/connection_log.c core/serve/timeouts.c core/serve/input.c core/serve/output.c
 
 local dozor = require "dozor"
 local client = require "client"

@@ -1,7 +1,7 @@
 /* tls_pair.h - a tls_socket and an OpenSSL client on the two ends of a socket pair, which the test steps.
  * Owns:    both ends, the event loop and the runtime, until pair_close.
  * Threads: one.
- * The server's end plays the part of connection.c. Its socket accepts only a few KiB at a time. */
+ * The server's end plays the part of a connection. Its socket accepts only a few KiB at a time. */
 #ifndef TESTS_SERVE_TLS_PAIR_H
 #define TESTS_SERVE_TLS_PAIR_H
 

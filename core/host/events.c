@@ -413,7 +413,7 @@ static void on_request(struct thread *t, struct hub *h, const struct msg *m)
     } else if (m->operation == REQ_EVENT && read_field_is(m->data, m->len, "type", EVENT_SAVE_MISSED)) {
         err = on_event(t, h, m, EVENT_KEEP);
     } else if (m->operation == REQ_EVENT) {
-        /* As in supervisor/info.c, the history leaves this event to those of the affected children. */
+        /* As in supervisor/info_events.c, the history has only the events of the affected children. */
         bool is_repeated = read_field_is(m->data, m->len, "type", "node_failure_detected");
         err = on_event(t, h, m, is_repeated ? EVENT_PUBLISH : EVENT_PUBLISH_AND_STORE);
     } else if (m->operation == REQ_HISTORY) {

@@ -11,7 +11,7 @@
 #include "proc/work.h"
 #include "supervisor/machine/children.h"
 #include "supervisor/choice.h"
-#include "supervisor/info.h"
+#include "supervisor/info_log.h"
 #include "supervisor/process.h"
 #include "supervisor/starts.h"
 

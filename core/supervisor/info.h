@@ -1,4 +1,6 @@
-/* info.h - a supervisor's reports about itself: replies to queries, events and log lines. */
+/* info.h - a supervisor's replies to queries about itself and its children. info_events.h has its events,
+ * and info_log.h its log lines.
+ * Threads: the system thread. */
 #ifndef SUP_INFO_H
 #define SUP_INFO_H
 
@@ -12,32 +14,19 @@
  * `repeated` (see info.c). If the request has `is_leaving`, the supervisor's next stop counts as planned.
  * process.c handles that field, and the modes "last" and "final" (proc/handover.h). */
 bool info_reply(struct thread *t, struct supervisor *s, const struct msg *m);
-void info_emit(struct thread *t, struct supervisor *s, const struct sup_event *event);
-/* Sends { type = "unit", name =, id =, status =, ... } to the node's coordinator (see
- * supervisor/machine/units.h). */
-void info_notify_coordinator(struct thread *t, struct supervisor *s, const struct sup_unit *unit);
-/* Reports a root supervisor's exit to the event hub. The report includes the spec, so that an operator can
- * restart the supervisor. */
-void info_report_end(struct thread *t, struct supervisor *s, const struct sup_exit *exit);
-/* Notifies the event hub if the event shows that a temporary child supervisor gave up or was lost, or that a
- * child supervisor runs again. The hub keeps a record of the ended supervisor, as it does for an ended root.
- * Where a root's record has the spec, this record has a table { child =, args = }. `child` is the child spec,
- * and `args` is present only for the child of a template. */
-void info_report_nested(struct thread *t, struct supervisor *s, const struct sup_event *event);
 
-void info_log_event(struct supervisor *s, const struct sup_event *event);
-void info_log_error(struct supervisor *s, const struct sup_logged_error *logged_error);
-/* Logs that a process is being killed because it did not exit in time. */
-void info_log_kill(struct supervisor *s, const struct sup_stop_action *kill);
-/* Logs a warning if a transient child from the spec finishes after the handover of its tree began. A
- * restarted supervisor would run that child again. The handover reports the finished children too, but may
- * have built its list before this child exited. */
-void info_log_late_finish(struct supervisor *s, const struct msg *child_exit);
-/* Logs a warning that the supervisor has lost its global name, and is stopping for that reason. */
-void info_log_lost_name(struct supervisor *s);
-/* Logs how many log lines were suppressed, if any. */
-void info_log_end(struct supervisor *s);
-/* Adds the restarts and moves since the last call to the host's metrics, which outlive the supervisor. */
-void info_count_restarts(struct supervisor *s);
+/* Replies and events write these fields in the same way. */
+
+/* Writes the wall-clock time at which the child went down. `c` is NULL if the child was removed after the
+ * event being reported; the current time is then used. */
+void info_put_down_since(struct build *b, const struct sup *sup, const struct sup_child *c);
+/* Writes a child's epoch as a string such as "3.1.7": the numbers of the supervisor's epoch, followed by the
+ * child's own number `last`. For a unit with a fencing token, `root` is derived from that token, and replaces
+ * the supervisor's numbers. Otherwise `root` is 0. */
+void info_put_epoch(struct build *b, const struct supervisor *s, uint64_t root, uint64_t last);
+/* Writes the field `path`: the supervisor's path, followed by `child_id` unless that is NULL. */
+void info_put_path(struct build *b, const struct buf *path, const char *child_id);
+/* Returns the id of a node, or NULL for SUP_NO_NODE. */
+const char *info_node_id(const struct supervisor *s, uint32_t node);
 
 #endif

@@ -363,7 +363,7 @@ function M.end_operation(unit)
 end
 
 --- Handles a share's report about one of its children. Does not wait.
----@param report table see core/supervisor/info.h
+---@param report table see core/supervisor/info_events.h
 function M.on_report(report)
   local unit = get(M.key(report.name, report.id)) or get(M.key(report.name, false)) -- a child, or a tree
   if not unit then return end

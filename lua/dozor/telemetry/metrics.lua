@@ -159,7 +159,8 @@ local function by_supervisor()
   return roots
 end
 
---- Adds the restarts and moves of each root (core/supervisor/info.c), or zeros for a running root with none.
+--- Adds the restarts and moves of each root (core/supervisor/info_events.c), or zeros for a running root
+--- with none.
 local function restart_families(add, running, recorded)
   local restarts, moves = {}, {}
 

@@ -383,7 +383,7 @@ static inline void world_drain(struct world *w)
             world_unit(w, &a->as.unit);
             break;
         case SUP_LOG_ERROR:
-            break; /* affects only the log, which ../test_info.c tests */
+            break; /* affects only the log, which ../test_info_log.c tests */
         case SUP_EXIT:
             world_exit(w, &a->as.exit);
             break;

@@ -63,7 +63,7 @@ static inline void hosted_sync(struct hosted *f)
     sem_t looked;
     sem_init(&looked, 0, 0);
     for (uint32_t i = 0; i < count; i++)
-        assert_int_equal(thread_post(&f->thread, i, hosted_look, &looked), 0);
+        thread_post_must(&f->thread, i, hosted_look, &looked);
     for (uint32_t i = 0; i < count; i++)
         assert_int_equal(sem_timedwait(&looked, &deadline), 0);
     sem_destroy(&looked);

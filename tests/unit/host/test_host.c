@@ -27,7 +27,7 @@ static void each_thread_blocks_sigpipe_and_each_worker_has_a_lua_state(void **st
     for (uint32_t i = 0; i < 3; i++) {
         struct look look = {.sigpipe_blocked = false};
         sem_init(&look.done, 0, 0);
-        assert_int_equal(thread_post(&f->thread, i, look_around, &look), 0);
+        thread_post_must(&f->thread, i, look_around, &look);
         assert_int_equal(sem_wait(&look.done), 0);
         assert_true(look.sigpipe_blocked);
         assert_int_equal(look.has_vm, i != THREAD_SYSTEM);

@@ -133,7 +133,8 @@ static void do_nothing(struct thread *t, void *arg)
 
 static int post(struct fixture *s)
 {
-    return thread_post(&s->runtime.threads[1], 2, do_nothing, NULL);
+    int argument = 0;
+    return thread_post_copy(&s->runtime.threads[1], 2, do_nothing, &argument, sizeof argument);
 }
 
 /* --- tests --- */

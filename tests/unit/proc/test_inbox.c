@@ -67,7 +67,7 @@ static void a_task_runs_on_the_thread_it_was_posted_to(void **state)
     struct stepped_runtime runtime;
     uint32_t sum = 0;
     stepped_init(&runtime);
-    assert_int_equal(thread_post(&runtime.threads[0], 2, count, &sum), 0);
+    thread_post_must(&runtime.threads[0], 2, count, &sum);
     stepped_turn(&runtime);
     assert_int_equal(sum, 2);
     stepped_fini(&runtime);

@@ -12,8 +12,8 @@ static void a_task_runs_on_the_thread_it_was_posted_to(void **state)
     (void)state;
     struct stepped_runtime runtime;
     stepped_init(&runtime);
-    assert_int_equal(thread_post(&runtime.threads[0], 2, a_task, &runtime), 0);
-    assert_int_equal(thread_post(&runtime.threads[1], 1, a_task, &runtime), 0);
+    thread_post_must(&runtime.threads[0], 2, a_task, &runtime);
+    thread_post_must(&runtime.threads[1], 1, a_task, &runtime);
     stepped_expect(&runtime, ""); /* a task never runs synchronously */
     stepped_turn(&runtime);
     stepped_expect(&runtime, "task on 1;task on 2;");

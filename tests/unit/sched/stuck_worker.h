@@ -212,7 +212,7 @@ static inline struct stuck_worker *stuck_worker_new(uint64_t limit_ms)
         system_process_new(&s->world.foreign, &parent_ops, s, RANK_HELPER, NULL, &s->parent, NULL, NULL), 0);
     watchdog_driver_enable(&s->world.sched, limit_ms, &hooks);
     assert_int_equal(sched_start(&s->world.sched), 0);
-    assert_int_equal(thread_post(&s->world.foreign, 2, make_watcher, s), 0);
+    thread_post_must(&s->world.foreign, 2, make_watcher, s);
     assert_true(world_reaches(&s->tasks, 1));
     return s;
 }

@@ -6,7 +6,7 @@ static void stuck_worker_loses_its_processes_and_a_new_worker_takes_its_inbox(vo
     (void)state;
     struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
     stuck_worker_block(s);
-    assert_int_equal(thread_post(&s->world.foreign, 1, count_task, s), 0); /* queued after the stuck turn */
+    thread_post_must(&s->world.foreign, 1, count_task, s); /* queued after the stuck turn */
     assert_true(world_reaches(&s->fresh, 1));
     assert_true(world_reaches(&s->tasks, 2));
     assert_true(world_reaches(&s->downs, 1));

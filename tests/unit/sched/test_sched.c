@@ -208,7 +208,7 @@ static void worker_added_later_runs_and_is_excluded_from_placement(void **state)
     world_start(&world, 2);
     assert_int_equal(sched_add_worker(&world.sched, RANK_USER), 3);
     assert_int_equal(atomic_load(&world.started), 4);
-    assert_int_equal(thread_post(&world.foreign, 3, announce_thread, &world), 0);
+    thread_post_must(&world.foreign, 3, announce_thread, &world);
     assert_true(world_reaches(&world.done, 3));
     for (int i = 0; i < 20; i++)
         assert_in_range(world.rt.ports.choose_thread(NULL, &world.foreign), 1, 2);
@@ -366,7 +366,7 @@ static void failed_worker_start_is_retried_on_the_next_request(void **state)
     world_start(&world, 1);
     assert_int_equal(sched_add_worker(&world.sched, RANK_USER), ERR_NOMEM);
     assert_int_equal(sched_add_worker(&world.sched, RANK_USER), 2);
-    assert_int_equal(thread_post(&world.foreign, 2, say_done, &world), 0);
+    thread_post_must(&world.foreign, 2, say_done, &world);
     assert_true(world_reaches(&world.done, 1));
     world_stop(&world);
 }

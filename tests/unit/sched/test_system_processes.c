@@ -92,7 +92,7 @@ static void make_busy(struct thread *t, void *arg)
 static void one_turn(struct world *world, struct busy *busy)
 {
     atomic_store(&world->count, -2);
-    assert_int_equal(thread_post(&world->foreign, 1, make_busy, busy), 0);
+    thread_post_must(&world->foreign, 1, make_busy, busy);
     assert_true(world_reaches(&world->count, -1));
     actor_send(&world->foreign, MSG_CAST, PID_NONE, world->pids[0], 0, 1);
     assert_true(world_reaches(&world->count, 1));

@@ -59,8 +59,8 @@ static void sleeping_exhausted_worker_is_also_abandoned(void **state)
     (void)state;
     struct stuck_worker *s = stuck_worker_new(LIMIT_MS);
     struct worker *w = sched_worker(&s->world.sched, 1);
-    assert_int_equal(thread_post(&s->world.foreign, THREAD_SYSTEM, hold_until_it_sleeps, w), 0);
-    assert_int_equal(thread_post(&s->world.foreign, 1, exhaust, NULL), 0);
+    thread_post_must(&s->world.foreign, THREAD_SYSTEM, hold_until_it_sleeps, w);
+    thread_post_must(&s->world.foreign, 1, exhaust, NULL);
     assert_true(world_reaches(&s->fresh, 1));
     assert_int_equal(atomic_load(&s->failed), 0);
     stuck_worker_delete(s);

@@ -319,7 +319,7 @@ static void sleeping_thread_wakes_for_every_posted_item(void **state)
     k.worker = sched_worker(&k.world.sched, 1);
     for (int i = 1; i <= 50; i++) {
         wait_until(atomic_load(&k.worker->asleep));
-        assert_int_equal(thread_post(&k.world.foreign, 1, count_task, &k), 0);
+        thread_post_must(&k.world.foreign, 1, count_task, &k);
         assert_true(world_reaches(&k.world.count, i));
     }
     world_stop(&k.world);

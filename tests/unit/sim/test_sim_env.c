@@ -53,7 +53,7 @@ static void post(struct host *h)
 {
     struct thread outside;
     thread_init(&outside, &h->rt, THREAD_FOREIGN);
-    assert_int_equal(thread_post(&outside, 1, count, h), 0);
+    thread_post_must(&outside, 1, count, h);
     sim_env_changed(&h->own);
     thread_fini(&outside);
 }

@@ -303,7 +303,6 @@ static struct peer_info info_of(const struct conn *conn, const struct hello *hel
                               .incarnation = hello->incarnation,
                               .host_id = hello->host_id,
                               .version = hello_common_version(NET_VERSIONS, hello->versions),
-                              .secured = conn->channel.context != NULL,
                               .attributes = hello->attributes,
                               .attributes_len = hello->attributes_len,
                               .known = hello->known,

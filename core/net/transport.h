@@ -42,7 +42,6 @@ struct peer_info {
     uint64_t incarnation;
     uint64_t host_id; /* a random id for this run of the host */
     uint16_t version; /* the agreed protocol version, which is constant during a session */
-    bool secured;     /* the connection uses TLS */
     const uint8_t *attributes;
     size_t attributes_len;
     const uint8_t *known; /* extra data that the remote cluster layer put into the hello */

@@ -48,7 +48,6 @@ struct node {
     char peer_id[64];
     char peer_attributes[64];
     char peer_known[64];
-    bool peer_secured;
     uint64_t peer_incarnation;
     unsigned ups, resumes;
     unsigned closes[PEER_REPLACED + 1];
@@ -87,7 +86,6 @@ static void node_peer_up(void *ctx, uint64_t peer, const struct peer_info *info,
     if (!resumed) /* on a resume the value is unchanged, and other threads may be reading it */
         n->peer = peer;
     n->peer_incarnation = info->incarnation;
-    n->peer_secured = info->secured;
     snprintf(n->peer_id, sizeof(n->peer_id), "%s", info->id);
     snprintf(n->peer_attributes, sizeof(n->peer_attributes), "%.*s", (int)info->attributes_len,
              (const char *)info->attributes);

@@ -11,6 +11,20 @@
 
 #define SECRET "correct horse battery staple 123"
 
+/* True if the node's established connection uses TLS. */
+static bool uses_tls(const struct node *n)
+{
+    list_each(&node_hub(n)->conns, it)
+    {
+        const struct conn *conn = list_entry(it, struct conn, node);
+        if (conn->phase == CONN_UP)
+            return conn->channel.context != NULL;
+    }
+
+    fail_msg("%s has no established connection", n->id);
+    return false;
+}
+
 static void exchange(const char *secret)
 {
     struct world w;
@@ -23,7 +37,7 @@ static void exchange(const char *secret)
     assert_string_equal(b.peer_id, a.id);
     assert_string_equal(b.peer_attributes, a.id);
     assert_string_equal(a.peer_known, "known");
-    assert_int_equal(a.peer_secured, secret != NULL);
+    assert_int_equal(uses_tls(&a), secret != NULL);
     for (uint32_t i = 0; i < 100; i++) {
         assert_int_equal(node_send(&a, 1, i), 0);
         assert_int_equal(node_send(&b, 2, i), 0);
@@ -69,7 +83,7 @@ static void certificates_replace_a_secret_and_host_names_are_resolved(void **sta
     node_open_with(&w, &b, "b", &config, 1);
     assert_int_equal(node_dial_at(&a, b.id, "127.1", b.port), 0);
     run_until(&w, a.ups == 1 && b.ups == 1);
-    assert_true(a.peer_secured && b.peer_secured);
+    assert_true(uses_tls(&a) && uses_tls(&b));
     assert_int_equal(node_send(&a, 1, 0), 0);
     run_until(&w, b.messages == 1);
     node_close(&a);

@@ -1,5 +1,5 @@
 --- mixed.lua - what the row release-upgrade checks while two builds share a cluster, besides the clients' load: listed
---- children, the commands and reloads. Each check runs through a node of each build.
+--- and added children, the commands and reloads. Each check runs through a node of each build.
 
 local dozor = require "dozor"
 local machine = require "machine"
@@ -77,6 +77,19 @@ local function check_restart(w, via, path)
   end)
 end
 
+--- Adds children with an argument until one has started on the other build, and checks that each has its argument.
+local function check_added_child(w, via)
+  machine.wait_until("a guest has started on another build than that of " .. via.name, function()
+    w.guest_count = (w.guest_count or 0) + 1
+    local id, argument = "guest-" .. w.guest_count, "argument-" .. w.guest_count
+
+    local guest = w:ask(via.name, "/guests/" .. id, { argument })
+    assert(guest.pid, ("cannot add %s through %s: %s"):format(id, via.name, guest.message))
+    assert(guest.spec == argument, ("%s has started on %s without its argument"):format(id, guest.node))
+    return w[guest.node].program ~= via.program
+  end)
+end
+
 --- Changes the config's specs, their children's code and the accounts' code, on every machine, and reloads all of it.
 local function check_reload(w, via)
   w.edition = (w.edition or 0) + 1
@@ -101,6 +114,7 @@ function M.check(w)
     check_status(w, other.program, via)
     check_reports(w, via, other, find_foreign_member(w))
 
+    check_added_child(w, via)
     check_reload(w, via)
     check_restart(w, via, find_foreign_member(w))
     check_restart(w, via, ("staff/member-%d"):format(w.edition % #w.nodes + 1))

@@ -7,6 +7,7 @@ dozor.supervisor.start_shared { name = "orders", child_template = { behavior = "
 for _, name in ipairs { "rollout", "update", "fleet" } do
   dozor.supervisor.start_shared { name = name .. "s", child_template = { behavior = name }, idle_timeout_ms = 1000 }
 end
+dozor.supervisor.start_shared { name = "guests", child_template = { behavior = "member" }, node_selector = "round_robin" }
 dozor.supervisor.start {
   node_selector = "local",
   children = {

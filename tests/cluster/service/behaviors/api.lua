@@ -28,6 +28,9 @@ M.handle_call = dozor.http.routes {
   ["GET /members/:supervisor/:id"] = function(request)
     return dozor.call(dozor.address(request.params.supervisor, request.params.id), "report")
   end,
+  ["POST /guests/:id"] = function(request)
+    return dozor.call(dozor.supervisor.ensure_child("guests", request.params.id, request.json), "report")
+  end,
   ["GET /running"] = function() return dozor.supervisor.count_children "accounts" end,
 }
 

@@ -1,4 +1,5 @@
--- A listed child of cluster.lua. It reports where it runs, and which editions of its spec and of this file it has.
+-- A listed child of cluster.lua, or a guest of main.lua. It reports where it runs, and which editions of its spec and of
+-- this file it has.
 local dozor = require "dozor"
 
 local CODE_EDITION = 0 -- mixed.lua raises it before each reload

@@ -175,14 +175,15 @@ local function is_harmless(request, err)
   return is_restart and err.code == "supervisor_not_found"
 end
 
---- Handles a router's request for a route, which is { address, router, is_only_wakeup }.
---- See router.lua for the reply.
+--- Handles the request for a route that a router of this node has sent. See router.lua for the reply.
+---@param route { address: string, router: dozor.Pid, is_only_wakeup: boolean? }
 function waiting.route(route)
-  local address, router = route[1], route[2]
+  local address, router = route.address, route.router
   local name, id, nested_ids = paths.parse_any_address(address) ---@type any, any, any validated by the router
   await_greeting()
 
-  local asked = { name = name, id = id, origin = me.node, only_for_work = route[3], needs_process = true }
+  local asked =
+    { name = name, id = id, origin = me.node, only_for_work = route.is_only_wakeup, needs_process = true }
   if nested_ids then asked.nested_ids = nested_ids end
   local request = requests.new(asked)
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table

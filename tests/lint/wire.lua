@@ -129,24 +129,6 @@ end
 
 -- -------------------------------------------------------------------------------------------------- names --
 
---- Adds the fields that a Lua file gives to one of its tables.
-local function add_fields(group, path, variable)
-  local source = read("lua/dozor/" .. path)
-  for name in source:gmatch("\nfunction " .. variable .. "%.([%w_]+)") do
-    add(group, name)
-  end
-  for name in source:gmatch("\n" .. variable .. "%.([%w_]+) =") do
-    add(group, name)
-  end
-end
-
-add_fields("coordinator", "coordinator/coordinator_process.lua", "immediate")
-add_fields("coordinator", "coordinator/coordinator_process.lua", "waiting")
-
-for name in pairs(require "dozor.inspect.queries") do
-  add("query", name)
-end
-
 local internals = {}
 require "dozor.boot.entry_points"(internals)
 for name in pairs(internals) do
@@ -164,6 +146,26 @@ end
 
 for name in read_c("proc/request.h"):gmatch '"([%w_]+)"' do
   add("event", name)
+end
+
+-- ------------------------------------------------------------------------------------------------- tables --
+
+local table_lines, table_mistakes = dofile(ROOT .. "tests/lint/wire_tables.lua")(ROOT .. "lua/dozor/")
+for line in pairs(table_lines) do
+  add(line)
+end
+
+if #table_mistakes > 0 then
+  fail(
+    table_mistakes,
+    [[
+These Lua tables are sent to other nodes, and a node of the last release knows only the old names.
+If you have renamed or removed a field or a value, restore it (core/net/README.md, "Changing the wire protocol").
+If only its code has moved, move the annotation too, or name the new file in BUILDERS of tests/lint/wire_tables.lua.
+Annotate a new query or operation, or name it in LOCAL of that file if no other node calls it.
+Then run: build/release/dozor run tests/lint/wire.lua . --write
+]]
+  )
 end
 
 -- --------------------------------------------------------------------------------------------- comparison --

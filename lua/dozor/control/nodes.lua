@@ -42,6 +42,9 @@ end
 
 local function close_runner(pid) process.send(pid, "close") end
 
+---@alias dozor.control.QueryCall { query: string, args: any, again: boolean? } what a runner receives
+---@alias dozor.control.QueryReply { value: any, error: any }
+
 --- Runs a query in a "@query" process on its node, and returns its result. The start has no timeout, because
 --- cancelling it would kill the process.
 ---@param query dozor.control.Query

@@ -141,6 +141,7 @@ end
 
 --- Waits until this node's routers have delivered their queued messages. If a lease is given, waits until
 --- every message that the routers sent to the units under that lease has been handled or returned.
+---@param lease? integer
 function waiting.flush(lease)
   local holder = lease and peers.holder_of(lease)
   if holder then core.drop_routes_to(holder.node) end
@@ -153,6 +154,7 @@ end
 
 --- Waits until this node's routers have stopped sending to `node`, and have taken back the messages that
 --- processes on `node` left unhandled when they exited.
+---@param node string
 function waiting.leaving(node)
   core.drop_routes_to(node)
   call_routers { leaving = node }
@@ -214,6 +216,7 @@ end
 
 -- -------------------------------------------------------------------------------------------------- peers --
 
+---@param profile dozor.coordinator.Profile
 function immediate.profile(profile)
   if profile.is_stopping or profile.is_leaving then peer_stopped_at = core.now() end
   local before = peers.others[profile.node]
@@ -235,6 +238,8 @@ function immediate.profile(profile)
   if may_allow_starts and profile.is_ready then tasks.start(process_claims.retry_pending) end
 end
 
+---@param profile dozor.coordinator.Profile
+---@return dozor.coordinator.Profile
 function immediate.greet(profile)
   immediate.profile(profile)
   return peers.own_profile()
@@ -249,6 +254,8 @@ immediate.forget_registration = registrations.forget
 
 --- Answers a peer that is about to move a unit here. The reply has a `cause` if this node would refuse the
 --- unit.
+---@param request dozor.coordinator.Request
+---@return { cause: dozor.Error? }
 function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
 
 waiting.place_listed = directory.place_listed
@@ -259,6 +266,8 @@ waiting.await_release = process_claims.await_release
 waiting.stop_registration = registrations.stop
 
 --- Serves a request that a peer has delegated to this node. `args` is { operation, request }.
+---@param args { [1]: "start"|"restart"|"change", [2]: dozor.coordinator.Request }
+---@return dozor.coordinator.Outcome
 function waiting.locate(args)
   local operation, request = args[1], args[2]
   local outcome = directory.locate(operation, request)
@@ -267,6 +276,8 @@ function waiting.locate(args)
 end
 
 --- Stops this node's processes of a tree's older copies, before a peer starts the tree again.
+---@param older dozor.coordinator.OlderCopies
+---@return true
 function waiting.supersede(older)
   core_request.call(core.system(), core_request.SUPERSEDE, older)
   return true
@@ -321,6 +332,8 @@ function waiting.grant(claim)
 end
 
 --- Returns a record's value without claiming the record. Raises `store_unavailable`.
+---@param key string
+---@return string?
 function waiting.peek(key)
   local record, err = store.try("read", key)
   if err then error(err, 0) end
@@ -328,6 +341,7 @@ function waiting.peek(key)
 end
 
 --- Deletes the records at and below the path of a child that is not a unit. Their processes must have exited.
+---@param args { path: string }
 function waiting.erase(args)
   await_greeting()
   process_claims.erase_below(args.path)
@@ -379,6 +393,8 @@ end
 
 --- Turns draining on or off. A draining node accepts no new units, and moves the units that can run
 --- elsewhere.
+---@param is_on boolean
+---@return dozor.coordinator.Move[]
 function waiting.drain(is_on)
   me.is_draining = is_on or nil
   peers.announce()
@@ -421,8 +437,26 @@ local function starts_on_demand(registration)
   return registration.template ~= nil and not registration.template.must_be_added
 end
 
+---@class dozor.coordinator.Status
+---@field lease dozor.coordinator.LeaseStatus
+---@field registrations table<string, dozor.coordinator.RegistrationStatus> by the supervisor's name
+---@field refused table<string, dozor.Error> why a supervisor cannot run on this node, by its name
+---@field scan_outage? table see scan_outage.lua
+---@field starting_ms? number see `registrations.starting_ms`
+---@field starting_configured? string see `registrations.starting_configured`
+
+---@class dozor.coordinator.RegistrationStatus
+---@field kind string
+---@field supervisor dozor.Pid the share
+---@field has_template boolean
+---@field is_first boolean
+---@field units integer how many units this node has claimed
+---@field starting? integer only from `detailed_status`
+---@field queued? integer only from `detailed_status`
+
 --- Returns the status of this node's lease and registrations. `is_first` is true if no connected node with a
 --- lower id shares the supervisor. Every readiness probe calls this, so it must not visit the children.
+---@return dozor.coordinator.Status
 function immediate.status()
   local status = { lease = lease_driver.status(), registrations = {}, refused = registrations.refused }
   status.scan_outage = me.scan_outage

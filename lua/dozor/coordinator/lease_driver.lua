@@ -192,6 +192,7 @@ local function has_lapsed() return state.valid_until > 0 and state.valid_until <
 
 --- Handles a peer's report that a lease has ended.
 ---@param report { id: integer }
+---@return nil
 function M.on_reported_end(report)
   -- If the report is about this node's own lease, and that lease has lapsed, this node may be unable to read
   -- the store. It believes the report without a check.

@@ -502,11 +502,15 @@ local function declining_cause(err)
   end
 end
 
+---@class dozor.coordinator.OlderCopies the copies of a tree that began with a lower token
+---@field path string
+---@field token integer
+
 --- Stops what remains of a tree's earlier copies, before the tree starts again. A tree may have children on
 --- other nodes, and these can outlive the root. Every node is asked to stop them. The requests are repeated
 --- until each node has either replied or lost its lease, or until this node has lost the record.
 local function stop_older_copies(unit)
-  local older = { path = unit.key, token = unit.token } -- the copies that began with a lower token
+  local older = { path = unit.key, token = unit.token } ---@type dozor.coordinator.OlderCopies
   core_request.call(core.system(), core_request.SUPERSEDE, older)
 
   repeat

@@ -27,6 +27,18 @@ local M = {}
 ---@field inner? dozor.Pid the target's pid, if the target is a supervisor
 ---@field pid? dozor.Pid the target's process, if it is running
 
+---@class dozor.inspect.PlainChild a child's record without its spec, which may contain functions
+---@field id string
+---@field pid? dozor.Pid
+---@field status string
+---@field node? string
+---@field is_stopped_manually? boolean
+---@field restarts integer
+---@field started_at? number
+---@field last_exit? any
+---@field last_failure? any
+---@field retry_in_ms? number
+
 --- Returns a child's record without the supervisor's internal fields.
 function M.plain(child)
   return child

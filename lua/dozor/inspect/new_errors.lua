@@ -55,6 +55,7 @@ end
 
 --- The query "crashes_by_code". Returns the keys of the old code's errors, and the new code's crashes.
 ---@param behaviors table<string, any> the only ones to consider
+---@return { old: string[], new: { keys: string[], subject: string, reason: any }[] }
 function M.of_node(behaviors)
   local old, new, taken_at = {}, {}, runtime_settings.get "code_taken_at" or math.huge
   for _, crash in ipairs(common.history { "process_crashed" }) do

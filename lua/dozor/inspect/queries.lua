@@ -37,12 +37,16 @@ util.merge(M, require "dozor.inspect.queries.summary")
 util.merge(M, require "dozor.inspect.queries.supervisors")
 
 --- Loads the replayer only when it is needed, because every "@query" process loads this file.
+---@param step { [1]: string, [2]: table }
+---@return any
 function M.replay_workflows(step) return require("dozor.inspect.workflow_replayer").handle(step) end
 
 local STATE_BYTES, ALARMS = 16000, 25
 
 --- Returns a child's record for the dashboard, or nil. Its state is text, which may be cut.
 --- Does not open a store on a node that uses none.
+---@param path string
+---@return dozor.inspect.Record?
 function M.saved_state(path)
   local record = require("dozor.store.client").is_open() and records.read(path)
   if not record then return nil end

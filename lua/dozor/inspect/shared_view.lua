@@ -125,9 +125,30 @@ local function read_failing()
   return query_coordinator("failing", STORE_MS)
 end
 
+---@class dozor.inspect.SharedReport
+---@field lease? dozor.coordinator.LeaseStatus
+---@field registrations table<string, dozor.inspect.RegistrationReport> by the supervisor's name
+---@field failing? dozor.coordinator.Failure[]
+---@field is_complete boolean
+
+---@class dozor.inspect.RegistrationReport: dozor.coordinator.RegistrationStatus
+---@field tree? dozor.ChildRecord the tree, if it runs on this node
+---@field is_running? true the tree runs on some node
+---@field is_stopped? boolean the tree's record is marked as stopped
+---@field resting? dozor.inspect.Resting
+---@field missing? { count: integer, first: { path: string, cause: any }[] } always-on units without a node
+
+---@class dozor.inspect.Resting the children of a shared supervisor that have a record, and no node
+---@field sleeping integer
+---@field stopped integer
+---@field stopped_ids string[] some examples
+---@field given_up_ids? string[]
+---@field is_partial? boolean
+
 --- Returns this node's lease, its registration of each supervisor, and the starts that keep failing on it.
 --- `is_complete` is false if some data could not be read.
 ---@param store_error? string set if the store is unavailable
+---@return dozor.inspect.SharedReport
 function M.report(store_error)
   local status = query_coordinator "detailed_status"
   if not status then return { registrations = {}, is_complete = not coordinator.runs() } end

@@ -441,6 +441,8 @@ local function direct_on_its_node(sup, options, kinds, watch)
   return reply.result
 end
 
+---@alias dozor.planned.DirectorReply { ok: boolean, result: any }
+
 --- The body of the process "@update", which directs one update for a caller on another node.
 function M.serve()
   local call = process.receive(START_MS)

@@ -84,6 +84,22 @@ end
 ---@type table<string, fun(reload: dozor.reload.NodeReload, args: any): any>
 local handle = {}
 
+---@class dozor.reload.Reading what a node has found on its disk; after errors, only the first two fields
+---@field code dozor.runtime.CodeReport
+---@field errors string[]
+---@field digests? table<string, string> by file
+---@field undo? dozor.commands.Undo
+---@field config_file? string
+---@field config_modules? table
+---@field obstacles? table
+---@field shared? string[]
+---@field is_unfinished? boolean an earlier reload could be neither finished nor undone
+---@field listed_nodes? table
+---@field node_changes? table
+---@field accepts_grouped_pids? true
+
+---@param is_all? boolean
+---@return dozor.reload.Reading
 function handle.read(reload, is_all)
   local reading = code.read(is_all)
   local report = reading.report
@@ -110,6 +126,8 @@ function handle.read(reload, is_all)
   }
 end
 
+---@param names string[]
+---@return dozor.reload.Remark[]
 function handle.join_peers(reload, names)
   return util.append(env_files.changed(), project.join_peers(reload.project, names))
 end
@@ -118,11 +136,18 @@ end
 --- node takes the new code. For "apply", the call also makes the HTTP connections replace their outdated
 --- handlers.
 ---@param purpose "plan"|"apply"
+---@return dozor.inspect.Outdated[]
 function handle.outdated(reload, purpose)
   local list = outdated.list(purpose == "plan" and reload.reading or nil, purpose ~= "plan")
   return util.append(list, reload.project.outdated)
 end
 
+---@class dozor.reload.ShownStep: dozor.reload.Step
+---@field node string
+---@field changes { fields: { field: string, old: string, new: string }[], keeps_state: boolean? }[]
+
+---@param pids dozor.planned.Outdated
+---@return dozor.reload.ShownStep[]
 function handle.plan(reload, pids)
   local shown = {}
   reload.steps = project.plan(reload.project, pids)
@@ -135,8 +160,12 @@ end
 handle.store_error = common.probe_store
 
 --- True if the new code of a behaviour is known to save no state.
+---@param name string
+---@return boolean
 function handle.is_storeless(reload, name) return code.evaluate(reload.reading, is_durable, name) == false end
 
+---@param path string
+---@return boolean?
 function handle.has_new_spec(reload, path) return project.has_new_spec(reload.project, path) end
 
 ---@param scope? dozor.inspect.ErrorScope nil with `--force`, which accepts new errors and missed saves
@@ -159,6 +188,7 @@ end
 --- Applies this node's steps of a round. Returns `round.tried`, extended by the kinds of child that these
 --- steps have started.
 ---@param round dozor.reload.Round
+---@return table<string, true>
 function handle.apply(reload, round)
   reload.watch.tried = round.tried
   for _, index in ipairs(round.steps[core.node()] or {}) do
@@ -169,6 +199,7 @@ end
 
 function handle.watch(reload) update.watch_all(reload.watch) end
 
+---@param pids dozor.planned.Outdated
 function handle.refresh(_, pids) project.refresh(pids) end
 
 local function each_restarting(sup, visit)
@@ -210,6 +241,7 @@ end
 --- nested supervisors and the children whose behaviour is in `args.behaviors`. With `args.waits`, first waits
 --- for the restarts that have begun.
 ---@param args { behaviors: table<string, any>, waits: boolean? }
+---@return table<string, any>
 function handle.failed_starts(_, args)
   local deadline = core.now() + RESTART_MS
   if args.waits then
@@ -226,6 +258,7 @@ function handle.failed_starts(_, args)
 end
 
 --- Returns the number of crashes since the node took the new code, and the last of them.
+---@return { count: integer, subject: any, reason: any }
 function handle.crashes(reload)
   local result = { count = 0 }
   for _, event in ipairs(common.history({ "process_crashed" }, reload.taken_at)) do
@@ -303,6 +336,16 @@ function handle.undo(reload, round)
 end
 
 function handle.settle() code.settle() end
+
+---@alias dozor.reload.Request { pid: dozor.Pid, number: integer, name: string, args: any }
+
+---@class dozor.reload.Reply
+---@field type "reply"
+---@field pid dozor.Pid
+---@field number integer that of the request
+---@field ok boolean
+---@field value any the result, or the error
+---@field is_stopping? boolean
 
 --- The body of the process. It ends at the request "close", or with the reload's own process.
 ---@param owner dozor.Pid

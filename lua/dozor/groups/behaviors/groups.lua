@@ -11,9 +11,11 @@
 ---     call { op = "credit", group = g, ... }          -> see pacing.lua
 ---     call { op = "ping" }                            -> true
 ---
---- Nodes send each other two kinds of cast. { op = "changed", group = g, pid = p, joined = bool, node = id }
---- reports one change. { op = "all", groups = { [g] = pids }, node = id, needs_reply = bool } replaces all
---- memberships of that node.
+--- Nodes send each other two kinds of cast. The first reports one change, and the second replaces all
+--- memberships of the sending node.
+
+---@alias dozor.groups.Change { op: "changed", node: string, group: string, pid: dozor.Pid, joined: boolean }
+---@alias dozor.groups.All { op: "all", node: string, groups: table<string, table>, needs_reply: boolean }
 
 local core = require "dozor.core"
 local dozor = require "dozor"

@@ -59,6 +59,7 @@ function M.store_error()
 end
 
 --- Returns why the store is unavailable, or nil. An idle node notices an outage only when it tries a read.
+---@return string?
 function M.probe_store()
   local known = store.current_error()
   if known and known ~= store.OPENING then return known end

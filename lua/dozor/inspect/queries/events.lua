@@ -16,6 +16,7 @@ local IS_ORDERLY = require("dozor.inspect.crashes").IS_ORDERLY
 
 --- Returns this node's retained events, oldest first.
 ---@param args { since: number, types?: string[], limit?: integer }
+---@return dozor.Event[]
 function M.history(args)
   local events = common.history(args.types, args.since)
   table.sort(events, timeline.by_time)
@@ -24,6 +25,7 @@ end
 
 --- Ranks the children by their restarts in the last hour. Only retained events are counted.
 ---@param args { limit: integer }
+---@return { count: integer, list: { path: string, score: integer, reason: any }[], silent: integer }
 function M.restarts(args)
   local events, list = common.history({ "child_restarted" }, core.wall_ms() - 3600000), {}
   for i, group in ipairs(util.group_by(events, function(event) return event.path end)) do
@@ -38,6 +40,7 @@ end
 --- Returns the last restart of each of a supervisor's children, newest first. The crash of a child that is
 --- not restarted counts too, and has `is_gone`.
 ---@param args { supervisor: string, path: string, limit: integer } see `past`; the path is the supervisor's
+---@return { path: string, id: string, at: number, reason: any, is_gone: true? }[]
 function M.last_restarts(args)
   local events, seen, list = common.history { "child_restarted", "child_stopped" }, {}, {}
   for i = #events, 1, -1 do
@@ -61,6 +64,7 @@ local PAST_TYPES = { "child_restarted", "child_migrated", "child_stopped", "chil
 --- Returns the last `limit` events of a child whose supervisor or share runs on this node.
 --- A nested supervisor gets a new id at each start, so only the path finds the events from before that.
 ---@param args { supervisor: string, child: string, path: string, limit: integer }
+---@return dozor.Event[]
 function M.past(args)
   local sup, child = args.supervisor, args.child
   local function is_about_child(event)
@@ -81,6 +85,7 @@ end
 --- events of the children that match the name. `withdrawn` is its root, if that is a shared supervisor that
 --- has stopped on this node.
 ---@param args { word: string, limit: integer }
+---@return { events: dozor.Event[], ended: dozor.inspect.EndedRoot?, withdrawn: string? }
 function M.departed(args)
   local events, word = {}, args.word
   local root = word:match "^[^/]+" or word
@@ -98,6 +103,7 @@ end
 
 --- Returns this node's crash events for the given processes.
 ---@param pids dozor.Pid[]
+---@return dozor.Event[]
 function M.crashes(pids)
   local wanted, found = util.set_of(pids), {}
   for _, event in ipairs(common.history { "process_crashed" }) do
@@ -109,6 +115,7 @@ end
 --- Returns this node's last crash events of the parts of a child, such as the handlers of a server's
 --- connections. For a supervisor's path, the result covers all children below it.
 ---@param args { path: string, limit: integer }
+---@return dozor.Event[]
 function M.part_crashes(args)
   local prefix, found = args.path .. "/", {}
   for _, event in ipairs(common.history { "process_crashed" }) do

@@ -59,6 +59,7 @@ end
 --- Returns the log lines that contain one of the words, with their times. To get only new lines, pass the
 --- `total` of the previous reply in `after[host]`. The `host` of a node changes when the node restarts.
 ---@param args { words: string[], after?: table<string, integer> }
+---@return { lines: string[], times: number[], total: integer, host: string }
 function M.log(args)
   local host = tostring(core.system())
   local reply = core_request.call(core.system(), core_request.LOG_LINES, (args.after or {})[host] or 0)

@@ -69,6 +69,7 @@ end
 
 --- Lists the nodes that this node has lost, and that have neither returned nor been forgotten. One that
 --- has been replaced is listed for a day.
+---@return dozor.inspect.Loss[]
 function M.lost_nodes()
   local list = inspect_losses.find(common.history { "node_up", "node_down" }, is_forgotten)
   local required = expected_nodes.required(expected_nodes.listed(), expected_nodes.count()) or {}
@@ -144,7 +145,17 @@ function M.forget_node(word)
   return ids
 end
 
+---@class dozor.inspect.NodeInfo
+---@field os_pid integer
+---@field processes integer
+---@field memory_bytes integer
+---@field uptime_ms number
+---@field version string
+---@field lease? dozor.coordinator.LeaseStatus
+---@field lost dozor.inspect.Loss[]
+
 --- Returns this node's data for `dozor nodes`.
+---@return dozor.inspect.NodeInfo
 function M.node()
   local host = core_request.call(core.system(), core_request.STATS_HOST)
   return {
@@ -158,7 +169,17 @@ function M.node()
   }
 end
 
+---@class dozor.inspect.Metric
+---@field name string
+---@field type string
+---@field help? string
+---@field labels string[]
+---@field buckets? number[]
+---@field dropped? integer
+---@field series { labels: string[], cells: number[] }[]
+
 --- Returns the metrics of the servers, the store and the program. Only a shared store's lease can expire.
+---@return dozor.inspect.Metric[]
 function M.metrics()
   local metrics = require "dozor.runtime.metrics"
   if require("dozor.store.client").is_open() then
@@ -181,6 +202,7 @@ function M.coordinator() return coordinator.runs() and coordinator.pid() or nil 
 --- Sets or clears this node's draining status. Returns the coordinator, which the caller must also notify. A
 --- coordinator that starts later reads the status itself.
 ---@param on boolean
+---@return dozor.Pid?
 function M.drain(on)
   core_request.call(core.system(), core_request.DRAIN, on)
   return M.coordinator()

@@ -111,8 +111,13 @@ local function name_children(list)
   end, NAME_MS)
 end
 
+---@class dozor.inspect.RankedProcess: dozor.ProcessInfo
+---@field score number
+---@field child? string its path, if it is supervised
+
 --- Returns the top processes, ranked by mailbox, memory, handled (messages per second) or cpu.
 ---@param args { by: string, limit: integer }
+---@return { count: integer, list: dozor.inspect.RankedProcess[], silent: integer }
 function M.processes(args)
   local found
   if args.by == "cpu" then
@@ -140,6 +145,7 @@ end
 local BACKLOGS = 10
 
 --- Returns the processes with the longest mailboxes, longest first.
+---@return dozor.inspect.RankedProcess[]
 function M.longest_backlogs()
   local list = {}
   for _, info in ipairs(rank({ by = "mailbox", limit = BACKLOGS }).list) do
@@ -157,7 +163,16 @@ end
 
 local TRACE_MS = 300 -- how long to wait for the threads to report their tracebacks
 
+---@class dozor.inspect.LongTurn
+---@field worker integer
+---@field pid dozor.Pid
+---@field ms number
+---@field traceback? string
+---@field status string
+---@field child? string the process's path, if it is supervised
+
 --- Returns the state of every thread, with tracebacks of the running turns.
+---@return { text: string, turns: dozor.inspect.LongTurn[] }
 function M.dump()
   local began = core.wall_ms()
   local found = { text = core_request.call(core.system(), core_request.DUMP), turns = {} }

@@ -29,9 +29,23 @@ local function cause_of(sup, id)
   return child and child.last_failure and text.cause(child.last_failure)
 end
 
+---@class dozor.inspect.Tree a supervisor and its first children
+---@field path string
+---@field id string
+---@field pid dozor.Pid
+---@field node string
+---@field is_local_supervisor? boolean it is a share
+---@field strategy string
+---@field count integer of all children
+---@field by_status table<string, integer>
+---@field by_node table<string, integer>
+---@field restarts integer
+---@field children { id: string, status: string, node: string?, restarts: integer, cause: string? }[]
+
 --- Lists the supervisors of this node, each with at most `args.fold` of its children. The list has the
 --- field `is_partial` if `args.limit_ms` has cut it short.
 ---@param args { fold: integer, limit_ms: number? }
+---@return { [integer]: dozor.inspect.Tree, is_partial: true? }
 function M.trees_of(args)
   local trees = {}
   local is_complete = common.each_supervisor(function(stats, pid)
@@ -62,17 +76,31 @@ function M.trees_of(args)
 end
 
 --- Returns this node's report on shared supervisors.
+---@return { shared: dozor.inspect.SharedReport }
 function M.shared() return { shared = shared_view.report(common.store_error()) } end
 
+---@param args { fold: integer }
+---@return { trees: dozor.inspect.Tree[], shared: dozor.inspect.SharedReport,
+---   ended: dozor.inspect.EndedRoot[] }
 function M.trees(args)
   local trees = M.trees_of { fold = args.fold, limit_ms = common.QUERY_MS }
   return { trees = trees, shared = M.shared().shared, ended = M.missed_roots() }
 end
 
+---@class dozor.inspect.Found a supervisor, a child, a unit or a registered process
+---@field path string
+---@field sup? dozor.Pid the supervisor itself, or that of the child
+---@field is_supervisor? true
+---@field is_local_supervisor? boolean
+---@field child? dozor.inspect.PlainChild
+---@field unit? dozor.inspect.Unit
+---@field pid? dozor.Pid a registered process that has no supervisor
+
 --- Finds this node's supervisors, children and registered processes that are named `word`. Also finds the
 --- units with that name, unless `only_running` is set. The list has the field `is_partial` if the search has
 --- reached `limit_ms`, which is QUERY_MS by default.
 ---@param args { word: string, id: string?, only_running: boolean?, limit_ms: number? }
+---@return { [integer]: dozor.inspect.Found, is_partial: true? }
 function M.find(args)
   local word, known, pid = args.word, {}, nil
   local found = args.only_running and {} or shared_view.find(word, args.id) --[[@as table]]
@@ -118,6 +146,7 @@ end
 
 --- Lists the supervisors with children on `node`, except shares, which the coordinator drains.
 ---@param node string
+---@return { pid: dozor.Pid, path: string, strategy: string, is_own: boolean }[]
 function M.supervisors_of(node)
   local list = {}
   common.each_supervisor(function(stats, pid)
@@ -132,6 +161,7 @@ end
 
 --- Lists this node's root supervisors that have descendants on other nodes. Stopping this node would stop
 --- those descendants too. Shared supervisors are omitted, because they restart on another node.
+---@return string[] paths
 function M.roots_reaching_out()
   local roots, reaches_out = {}, {}
   common.each_supervisor(function(stats)
@@ -148,6 +178,20 @@ function M.roots_reaching_out()
   end
   return paths
 end
+
+---@class dozor.inspect.EndedRoot the exit record of a root; core/host/ended_roots.c has more fields
+---@field path string
+---@field at number when it exited, in Unix ms
+---@field reason any
+---@field parent? dozor.Pid
+---@field named? boolean
+---@field gave_up? boolean
+---@field is_dynamic? boolean
+---@field is_listed? boolean
+---@field is_missed? boolean
+---@field again? boolean it can be started again
+---@field by_hand? boolean an operator has stopped it, or its retries
+---@field retry? { state: string, at: number, in_ms: number?, keeper: dozor.Pid? }
 
 --- Whether the parent of a nested supervisor still runs, and no update has removed the child from its spec.
 local function is_wanted(nested)
@@ -203,6 +247,7 @@ end
 
 --- Lists the root supervisors that gave up, were killed or were stopped manually, and that no operator has
 --- dismissed. Only the last exit of a path counts.
+---@return dozor.inspect.EndedRoot[]
 function M.missed_roots()
   local by_path = {}
   for _, root in ipairs(absent_roots()) do
@@ -217,6 +262,7 @@ end
 
 --- Stops reporting a root supervisor until its next exit. Returns false if it was not being reported.
 ---@param path string
+---@return boolean
 function M.dismiss_root(path)
   for _, root in ipairs(M.missed_roots()) do
     if root.path == path then
@@ -261,6 +307,7 @@ end
 
 --- Returns the latest exit record of a root supervisor that is not running, or nil.
 ---@param path string
+---@return dozor.inspect.EndedRoot?
 function M.ended(path)
   local last
   for _, root in ipairs(absent_roots()) do
@@ -271,6 +318,7 @@ end
 
 --- Returns the exit record of the supervisor at this path, or else of the nearest one above it, or nil.
 ---@param path string
+---@return dozor.inspect.EndedRoot?
 function M.ended_above(path)
   local parent = parent_of(path)
   return M.ended(path) or parent and M.ended_above(parent)
@@ -294,6 +342,7 @@ end
 
 --- Starts a supervisor that has exited, and waits for its children. Returns its pid.
 ---@param path string
+---@return dozor.Pid
 function M.start_ended(path)
   local key = start_order.key_of(path)
   if key then return start_order.request_start(start_order.keeper(key)) end

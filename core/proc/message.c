@@ -108,6 +108,7 @@ struct blob *blob_new(const uint8_t *data, size_t len)
     atomic_init(&b->refs, 1);
     b->len = (uint32_t)len;
     b->counted = (struct backlog_entry){0};
+    b->broadcast_id = 0;
     if (len)
         memcpy(b->data, data, len);
     return b;

@@ -351,6 +351,7 @@ static int setup(lua_State *L)
     vm->named = new_table(L);
     vm->pinned = new_table(L);
     vm->shapes.pinned = tab_inner(tabV(registry(L)), new_table(L));
+    vm->broadcast_strings = tab_inner(tabV(registry(L)), new_weak_table(L, "v"));
     ready_init(L, &vm->ready);
 
     make_error_meta(L, vm);

@@ -57,6 +57,8 @@ void broadcast_deliver(struct thread *t, uint64_t group, const struct msg *m, co
         return;
     }
 
+    payload->broadcast_id = rt_next_ref(t->rt);
+
     uint32_t over_limit = 0, failed = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct slot *slot = table_find(&t->rt->table, pids[i]);

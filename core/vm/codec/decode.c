@@ -16,13 +16,16 @@
 #include "vm/codec/function.h"
 #include "vm/state/state.h"
 
-#define AS_ARGS 0x8000u /* a private flag; must not overlap enum encode_flag */
+#define AS_ARGS           0x8000u /* a private flag; must not overlap enum encode_flag */
+#define LONG_STRING_BYTES 1024u   /* a shorter string is interned about as fast as it is looked up */
 
 struct decoder {
     lua_State *L;
     struct vm *vm;
     struct read r;
     unsigned flags;
+    int32_t long_string_count; /* the long strings of the broadcast that have been decoded so far */
+    uint64_t broadcast_id;     /* 0 if the value is not a broadcast */
 };
 
 static tvalue value(struct decoder *d, int depth);
@@ -189,6 +192,35 @@ static tvalue function(struct decoder *d, const struct value *v)
     return found ? pop(d->L) : TVALUE_NIL;
 }
 
+/* Returns the list of the broadcast's long strings that this worker has interned, in the order in which they
+ * are encoded. Only a weak table refers to the list, so the next garbage collection frees it. */
+static GCtab *interned_strings(struct decoder *d)
+{
+    TValue id = {.u64 = tvalue_of_number((double)d->broadcast_id)};
+    TValue *entry = lj_tab_set(d->L, d->vm->broadcast_strings, &id);
+    if (tvisnil(entry)) {
+        entry->u64 = tvalue_of_table(lj_tab_new_ah(d->L, 1, 0));
+        lj_gc_anybarriert(d->L, d->vm->broadcast_strings);
+    }
+    return tabV(entry);
+}
+
+/* Returns the next long string of a broadcast. Interning a string compares all its bytes, so only the first
+ * member on this worker does that, and the others reuse the result. If a member's decoding raises an error
+ * halfway, the list stays incomplete, and the next member adds the rest. */
+static tvalue broadcast_string(struct decoder *d, const struct value *v)
+{
+    GCtab *interned = interned_strings(d);
+    int32_t index = ++d->long_string_count;
+    const TValue *found = lj_tab_getint(interned, index);
+    if (found && !tvisnil(found))
+        return found->u64;
+
+    tvalue string = tvalue_of_string(lj_str_new(d->L, v->as.str.bytes, v->as.str.len));
+    tab_store(d->L, interned, index, string);
+    return string;
+}
+
 /* Converts an integer or a float to a Lua number. Returns false for other types. */
 static inline bool number(const struct value *v, tvalue *out)
 {
@@ -224,6 +256,8 @@ static tvalue general_value(struct decoder *d, int depth)
     case TERM_STRING:
     case TERM_PID:
     case TERM_REF:
+        if (v.as.str.len >= LONG_STRING_BYTES && d->broadcast_id)
+            return broadcast_string(d, &v);
         return tvalue_of_string(lj_str_new(d->L, v.as.str.bytes, v.as.str.len));
     case TERM_ARRAY:
         return list(d, v.as.count, is_marked(d, from, &v), depth);
@@ -436,7 +470,7 @@ bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
 
 void decode_value(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
 {
-    struct decoder d = {L, vm_state(L), {data, data + len}, flags};
+    struct decoder d = {.L = L, .vm = vm_state(L), .r = {data, data + len}, .flags = flags};
     lj_gc_check(L);
     stack_push(L, len ? value(&d, 0) : TVALUE_NIL);
 }
@@ -451,9 +485,21 @@ void decode_message(lua_State *L, struct vm *vm, const uint8_t *data, size_t len
         note_cache_miss(L, vm);
 }
 
+void decode_broadcast(lua_State *L, struct vm *vm, const uint8_t *data, size_t len, uint64_t id)
+{
+    if (len < LONG_STRING_BYTES) {
+        decode_message(L, vm, data, len);
+        return;
+    }
+
+    struct decoder d = {.L = L, .vm = vm, .r = {data, data + len}, .broadcast_id = id};
+    lj_gc_check(L);
+    stack_push(L, value(&d, 0));
+}
+
 int decode_args(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
 {
-    struct decoder d = {L, vm_state(L), {data, data + len}, flags | AS_ARGS};
+    struct decoder d = {.L = L, .vm = vm_state(L), .r = {data, data + len}, .flags = flags | AS_ARGS};
     uint32_t count;
     if (len == 0)
         return 0;

@@ -22,6 +22,9 @@ void decode_value(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
 bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len);
 /* Pushes the value of a message. Like decode_value, but caches frequent strings. */
 void decode_message(lua_State *L, struct vm *vm, const uint8_t *data, size_t len);
+/* Like decode_message, but reuses the long strings that an earlier call with the same `id` has interned.
+ * `id` is not 0, and calls with the same `id` must have the same data. */
+void decode_broadcast(lua_State *L, struct vm *vm, const uint8_t *data, size_t len, uint64_t id);
 /* Pushes each element of the encoded array and returns their count. Raises if a function belongs to
  * another state. */
 int decode_args(lua_State *L, const uint8_t *data, size_t len, unsigned flags);

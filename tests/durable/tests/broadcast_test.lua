@@ -62,6 +62,44 @@ test("a message that cannot be encoded raises an error, and reaches no member", 
   test.equal({ ok, err.code, dozor.call(member, "seen") }, { false, "bad_message", {} })
 end)
 
+test("each member gets the long strings of a broadcast, in tables of its own", function()
+  local function message(n)
+    local text = TEXT:sub(1, 2000) .. n
+    return { n = n, [text] = "a key", list = { "a" .. text, { "b" .. text }, "a" .. text } }
+  end
+
+  local function member(number, parent)
+    groups.join "room"
+    dozor.send(parent, "joined")
+    for n = 9, 1, -1 do -- a selective receive decodes the earlier messages again each time
+      local got = dozor.receive(1000, function(m) return m.n == n end)
+      test.equal(got, message(n))
+      got.list[2][1] = "changed"
+      if n == number then collectgarbage() end
+    end
+    dozor.send(parent, "done")
+  end
+
+  for number = 1, 5 do
+    dozor.spawn(member, { number, dozor.self() }, { link = true })
+    test.equal(dozor.receive(1000), "joined")
+  end
+  for n = 1, 9 do groups.send("room", message(n)) end
+  for _ = 1, 5 do test.equal(dozor.receive(1000), "done") end
+end)
+
+test("a worker does not keep the long strings of the broadcasts that its members have handled", function()
+  groups.join "room"
+  collectgarbage()
+  local before_kb = collectgarbage "count"
+  for n = 1, 100 do
+    groups.send("room", n .. TEXT)
+    test.equal(dozor.receive(1000) == n .. TEXT, true)
+  end
+  collectgarbage()
+  assert(collectgarbage "count" - before_kb < 1000, "the strings are still in the heap")
+end)
+
 test("a sender keeps pace with members that are working", function()
   local members = listeners("room", 30, 5)
   local _, _, peak = flood("room", 300)

@@ -7,6 +7,7 @@ struct input {
     size_t len;
     unsigned flags;
     bool args;
+    uint64_t broadcast_id;
 };
 
 static int protected_decode(lua_State *L)
@@ -23,7 +24,7 @@ static int protected_decode(lua_State *L)
 static int decode(struct machine *m, const char *bytes, size_t len, unsigned flags, bool args)
 {
     lua_State *L = vm_main(machine_vm(m, 1));
-    struct input in = {(const uint8_t *)bytes, len, flags, args};
+    struct input in = {(const uint8_t *)bytes, len, flags, args, 0};
     lua_settop(L, 0);
     lua_pushcfunction(L, protected_decode);
     lua_pushlightuserdata(L, &in);
@@ -288,6 +289,61 @@ static void cached_string_is_pinned_until_evicted(void **state)
     machine_delete(m);
 }
 
+static int protected_broadcast(lua_State *L)
+{
+    const struct input *in = lua_touserdata(L, 1);
+    decode_broadcast(L, vm_state(L), in->data, in->len, in->broadcast_id);
+    return 1;
+}
+
+/* Decodes a list of two strings of 1,024 times `letter`, without its last `missing` bytes, into the global V.
+ * A test passes different letters with one id to see which strings are reused. */
+static int decode_letters(struct machine *m, uint64_t id, char letter, size_t missing)
+{
+    enum { HEAD = 3, STRING = HEAD + 1024 };
+    uint8_t bytes[1 + 2 * STRING];
+    memset(bytes, letter, sizeof bytes);
+    bytes[0] = 0x92;
+    memcpy(bytes + 1, "\xda\x04\x00", HEAD);
+    memcpy(bytes + 1 + STRING, "\xda\x04\x00", HEAD);
+
+    lua_State *L = vm_main(machine_vm(m, 1));
+    struct input in = {.data = bytes, .len = sizeof bytes - missing, .broadcast_id = id};
+    lua_pushcfunction(L, protected_broadcast);
+    lua_pushlightuserdata(L, &in);
+    int failed = lua_pcall(L, 1, 1, 0);
+    lua_setglobal(L, "V");
+    return failed;
+}
+
+static void long_strings_of_a_broadcast_are_reused_until_a_collection(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    machine_run(m, "collectgarbage() collectgarbage 'stop'");
+
+    assert_int_equal(decode_letters(m, 1, 'a', 0), 0);
+    assert_int_equal(decode_letters(m, 2, 'b', 0), 0);
+    assert_int_equal(decode_letters(m, 1, 'c', 0), 0);
+    machine_run(m, "eq(V, { ('a'):rep(1024), ('a'):rep(1024) }) collectgarbage()");
+
+    assert_int_equal(decode_letters(m, 1, 'd', 0), 0);
+    machine_run(m, "eq(V, { ('d'):rep(1024), ('d'):rep(1024) })");
+    machine_delete(m);
+}
+
+static void broadcast_that_raised_halfway_is_completed_by_the_next_member(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    machine_run(m, "collectgarbage() collectgarbage 'stop'");
+
+    assert_int_not_equal(decode_letters(m, 1, 'a', 1), 0);
+    assert_int_equal(decode_letters(m, 1, 'b', 0), 0);
+    machine_run(m, "eq(V, { ('a'):rep(1024), ('b'):rep(1024) })");
+    machine_delete(m);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -300,6 +356,8 @@ int main(void)
         cmocka_unit_test(frequent_string_is_cached_for_the_fast_path),
         cmocka_unit_test(string_cache_compares_all_bytes),
         cmocka_unit_test(cached_string_is_pinned_until_evicted),
+        cmocka_unit_test(long_strings_of_a_broadcast_are_reused_until_a_collection),
+        cmocka_unit_test(broadcast_that_raised_halfway_is_completed_by_the_next_member),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

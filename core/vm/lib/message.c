@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "base/alloc.h"
+#include "base/assert.h"
 #include "base/err.h"
 #include "proc/deadline.h"
 #include "proc/lease.h"
@@ -28,6 +30,7 @@
 
 #define CALL_TIMEOUT_NS    5000000000ull
 #define ADDRESS_TIMEOUT_NS 15000000000ull
+#define LONG_MAILBOX       (4 * THREAD_SPARES) /* messages */
 #define PATH_WARNING_MS    10000u
 #define PATH_ADVICE        "to reach a supervisor's child, use dozor.address(supervisor, id)"
 
@@ -178,9 +181,31 @@ static inline void prepare_receiver(lua_State *L, struct vm *vm, const struct sl
     ready_offer(L, vm, m, stack_get(L, 2));
 }
 
+/* Moves a newly encoded message from a reusable block to one without spare room, which is about half as
+ * large. Returns `m` itself if it has no spare room, or if memory runs out. */
+static __attribute__((noinline)) struct msg *shrink_to_fit(struct thread *t, struct msg *m)
+{
+    struct msg *fitted = m->flags & MSG_SMALL ? mem_alloc(sizeof *m + m->len) : NULL;
+    if (!fitted)
+        return m;
+
+    ASSERT(m->data == m->bytes);
+    memcpy(fitted, m, sizeof *m + m->len);
+    fitted->flags &= (uint8_t)~MSG_SMALL;
+    fitted->data = fitted->bytes;
+
+    m->trace = NULL; /* `fitted` has taken the reference */
+    thread_free_message(t, m);
+    return fitted;
+}
+
 /* The fast path of send and cast, for a live process on this node. */
 static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct msg *m)
 {
+    /* A thread keeps only THREAD_SPARES blocks for reuse, so spare room is wasted in a long mailbox. */
+    if (table_messages(slot) > LONG_MAILBOX)
+        m = shrink_to_fit(vm->thread, m);
+
     prepare_receiver(L, vm, slot, m);
     if (proc_send_to_slot(vm->thread, slot, &m))
         msg_free(m); /* the mailbox is full, and has counted the message as dropped */

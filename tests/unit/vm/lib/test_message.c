@@ -1,5 +1,5 @@
-/* test_message.c - messages to other nodes, over a fake link. tests/spec/calls_spec.lua tests local
- * messages. */
+/* test_message.c - messages to other nodes, over a fake link, and the memory of local messages.
+ * tests/spec/calls_spec.lua tests what Lua code can observe of local messages. */
 #include "../machine.h"
 
 /* A wire to "b@127.0.0.1:4000" that is full `full` times, and then takes what it gets. */
@@ -161,6 +161,25 @@ static void a_call_by_name_that_cannot_be_sent_names_the_node(void **state)
     machine_delete(m);
 }
 
+static void message_in_a_long_mailbox_has_no_spare_room(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    machine_run(m, "local p = dozor.spawn(function() dozor.sleep 'infinity' end, nil, { name = 'p' })\n"
+                   "for n = 1, 5000 do dozor.send(p, n % 100) end");
+    struct proc *p = rt_slot(&m->rt, names_whereis(&m->rt.names, "p", 1))->proc;
+
+    unsigned count = 0, reusable = 0;
+    for (struct msg *queued = mailbox_peek(&p->mail); queued; queued = msg_next(queued)) {
+        assert_int_equal(queued->len, 1);
+        assert_int_equal(queued->data[0], ++count % 100);
+        reusable += (queued->flags & MSG_SMALL) != 0;
+    }
+    assert_int_equal(count, 5000);
+    assert_int_equal(reusable, 4 * THREAD_SPARES + 1);
+    machine_delete(m);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -170,6 +189,7 @@ int main(void)
         cmocka_unit_test(full_link_is_an_error_where_waiting_is_impossible),
         cmocka_unit_test(sender_killed_while_waiting_for_a_link_leaks_nothing),
         cmocka_unit_test(a_call_by_name_that_cannot_be_sent_names_the_node),
+        cmocka_unit_test(message_in_a_long_mailbox_has_no_spare_room),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -82,11 +82,17 @@ local function started(timeout_ms, pid, ref)
   return pid
 end
 
+--- Raises if `key`, or a key that follows it in `opts`, is not an option. This function recurses, because a
+--- loop would keep LuaJIT from compiling the spawn that calls it.
+local function check_keys(opts, key)
+  if key == nil then return end
+  if not IS_OPTION[key] then check.options("opts", opts, OPTIONS) end -- slower, but it words the error
+  return check_keys(opts, (next(opts, key)))
+end
+
 local function spawn_with(what, args, opts)
   if type(opts) ~= "table" then check.fail("opts", "a table", opts) end
-  for key in pairs(opts) do -- a set is faster than the list that check.options searches
-    if not IS_OPTION[key] then check.options("opts", opts, OPTIONS) end
-  end
+  check_keys(opts, (next(opts)))
 
   check_flag(opts, "link")
   check_flag(opts, "monitor")

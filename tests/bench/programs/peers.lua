@@ -71,7 +71,7 @@ function M.start(name)
 end
 
 --- Polls until figure() is at least n. The default deadline is 60 s.
-local function wait_figure(figure, n, what, pause_ms, deadline_ms)
+local function wait_figure(figure, n, what, deadline_ms)
   local began = dozor.now()
   while true do
     local now = figure()
@@ -80,18 +80,18 @@ local function wait_figure(figure, n, what, pause_ms, deadline_ms)
     if waited > (deadline_ms or 60000) then
       error(("after %.0f s %d of %d children %s"):format(waited / 1000, now, n, what), 3)
     end
-    dozor.sleep(pause_ms or 1)
+    dozor.sleep(1)
   end
 end
 
 ---Waits until n children of the supervisor have a process.
 function M.wait_active(sup, n, deadline_ms)
-  wait_figure(function() return dozor.supervisor.count_children(sup).active end, n, "have a process", 1, deadline_ms)
+  wait_figure(function() return dozor.supervisor.count_children(sup).active end, n, "have a process", deadline_ms)
 end
 
 ---Waits until n children of the supervisor have been restarted elsewhere because their node was lost.
-function M.wait_moved(sup, n, pause_ms, deadline_ms)
-  wait_figure(function() return dozor.supervisor.stats(sup).node_failure_restarts end, n, "were placed anew", pause_ms, deadline_ms)
+function M.wait_moved(sup, n, deadline_ms)
+  wait_figure(function() return dozor.supervisor.stats(sup).node_failure_restarts end, n, "were placed anew", deadline_ms)
 end
 
 --- Subscribes to node losses. The returned function waits for a loss, and returns the bench.now() time of its notification.

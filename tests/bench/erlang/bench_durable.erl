@@ -42,7 +42,7 @@ save(_) ->
 measure("durable-latency", Save, S) ->
     [Meter] = meters(Save, 1),
     N = S(2000),
-    [gen_server:call(Meter, 1) || _ <- lists:seq(1, N div 10)],
+    [gen_server:call(Meter, 1) || _ <- lists:seq(1, N)],
     Took = lists:sort([call(Meter) || _ <- lists:seq(1, N)]),
     result("p50_us", lists:nth(max(1, N div 2), Took)),
     result("p99_us", lists:nth(max(1, N * 99 div 100), Took));

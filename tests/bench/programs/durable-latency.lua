@@ -4,7 +4,8 @@ local bench = require "bench"
 local N = bench.scaled(tonumber((...)) or 1)(2000)
 local meter = require "durable"(1)[1]
 local call, now = dozor.call, bench.now
-for _ = 1, N / 10 do call(meter, 1) end
+-- The warm-up is long, because SQLite's log grows during its first 1,000 commits, which makes their flushes slower.
+for _ = 1, N do call(meter, 1) end
 local took = {}
 for i = 1, N do
   local t0 = now()

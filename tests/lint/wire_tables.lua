@@ -120,6 +120,7 @@ end
 --- Returns the set of the names that the code uses as a string, as a field, or as a key in a constructor.
 local function names_in(code)
   local names = {}
+  code = code:gsub("\n *local [%w_, ]+ = ", "\n") -- the last of several variables would look like a key
   for _, pattern in ipairs { '"([%w_]+)"', "%.([%w_]+)", "[{,]%s*([%w_]+) = " } do
     for name in code:gmatch(pattern) do
       names[name] = true
@@ -235,7 +236,7 @@ local function resolve(path, expression)
     variable, name = expression:match "([%w_]+)%.([%w_]+)"
     module = variable and read(path):match("\nlocal " .. variable .. ' = require "dozor%.(.-)"')
   end
-  assert(module, ("%s: cannot find the function `%s`"):format(path, expression))
+  assert(module, ("%s: cannot find the function `%s`; define it as `function TABLE.name`"):format(path, expression))
 
   if module == "core" then return "_meta/core.lua", "core." .. name end
   return module:gsub("%.", "/") .. ".lua", "M." .. name
@@ -267,6 +268,7 @@ local function pin_function(group, key, path, name, has_state)
 
   local text = comment:match "\n%-%-%-@return (.*)"
   local returns_value = code:find "^ return " or code:find "\n  return " or code:find "\n  if [^\n]* return [^\n]+ end\n"
+    or code:find "%f[%w]return {" and not code:find "%f[%w]function%f[%W]"
   if text or returns_value then pin_annotation("reply", "---@return", text) end
 end
 

@@ -85,7 +85,7 @@ end
 --- Raises if `key`, or a key that follows it in `opts`, is not an option. This function recurses, because a
 --- loop would keep LuaJIT from compiling the spawn that calls it.
 local function check_keys(opts, key)
-  if key == nil then return end
+  if rawequal(key, nil) then return end -- a NULL pointer would also equal nil
   if not IS_OPTION[key] then check.options("opts", opts, OPTIONS) end -- slower, but it words the error
   return check_keys(opts, (next(opts, key)))
 end

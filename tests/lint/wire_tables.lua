@@ -30,6 +30,7 @@ local LOCAL = {
 local TYPES = [[
   control.QueryCall control.QueryReply durable.IdentifiedRequest groups.All groups.Change planned.Change
   planned.Command planned.DirectorReply planned.Update reload.Reply reload.Request routing.HomeQuestion routing.HomeReply
+  durable.ActivationRequest groups.Credit runtime.Activity
 ]]
 
 local REQUEST_FILES = "coordinator/claims.lua coordinator/directory.lua coordinator/mover.lua coordinator/units.lua"
@@ -57,6 +58,7 @@ local BUILDERS = {
   ["query.board"] = "inspect/queries/summary.lua",
   ["query.history_page"] = "store/common/history_pages.lua",
   ["query.summary"] = "inspect/queries/summary.lua",
+  ["runtime.Activity"] = "../../core/vm/hooks/activity.c",
   ["store.ListedMessage"] = "inspect/messages.lua",
   ["store.OldSnapshot"] = "health/work.lua",
   ["store.QueueTotals"] = "health/work.lua",

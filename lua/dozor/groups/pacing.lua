@@ -110,9 +110,16 @@ local function close_window(windows, group, reply)
   windows[group] = nil
 end
 
+---@class dozor.groups.Credit a sender's request to each node that has members
+---@field op "credit"
+---@field group string
+---@field pid dozor.Pid the sender
+---@field reference_bytes number of the broadcasts in the sender's own mailbox
+---@field payload_bytes number of the same broadcasts
+
 --- Adds a request to its group's window, and replies at once if it need not wait.
 ---@param windows table<string, dozor.groups.Window>
----@param request { group: string, reference_bytes: number, payload_bytes: number }
+---@param request dozor.groups.Credit
 ---@param is_member? boolean the sender is a member on this node
 ---@param from any
 function M.add_request(windows, request, is_member, from)

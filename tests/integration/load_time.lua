@@ -8,6 +8,7 @@ local function nothing() end
 --- The arguments for each function of each module; false for a function that needs a process.
 local CALLS = {
   behaviors = {
+    checked = { nothing, nothing },
     get = { "sibling" },
     has = { "sibling" },
     names = {},

@@ -227,7 +227,10 @@ dozor.behaviors.register("refund", dozor.workflow { signals = { approval = {}, r
   if refund.needs_approval then flow.wait "approval" end
   if refund.has_child then flow.child("part", "refunds", { is_free = true }) end
   local options = { max_attempts = not refund.is_patient and 2 or nil, backoff = { first_ms = 1, max_ms = refund.is_patient and 200 or 1 } }
-  flow.step("pay_back", function() assert(is_bank_open or refund.is_free, "the bank is closed") end, options)
+  flow.step("pay_back", function()
+    if refund.takes_ms then dozor.sleep(refund.takes_ms) end
+    assert(is_bank_open or refund.is_free, "the bank is closed")
+  end, options)
 end })
 
 local function encode(value) return (tostring(value):gsub("[^%w]", function(byte) return ("%%%02X"):format(byte:byte()) end)) end
@@ -314,6 +317,9 @@ describe("the dashboard's first screen", function()
 
   it("has the rate, the latency and the errors of each supervisor, and of each step", function()
     with_refunds(function(page)
+      -- Only work that takes at least 1 ms is listed among the slowest.
+      dozor.ref("refunds", "slow"):start { is_free = true, takes_ms = 5 }
+      dozor.ref("refunds", "slow"):result()
       fail_refunds(1, 2)
       local timing, details = page.work().timing, page.get("timings", { of = "refunds" })
       truthy(timing.error_rate > 0 and timing.rate > timing.error_rate and timing.p99_ms >= timing.p50_ms)

@@ -240,6 +240,37 @@ describe("reading", function()
     equal(rawget(_G, p.name "$ADMIN"), nil)
   end)
 
+  --- Requires the module "counter", and calls `interrupt` while the module is loading for the first time. The module counts
+  --- its loads in a global.
+  local function require_counter(p, interrupt)
+    package.loaded[p.name "$hooks"] = { interrupt }
+    return require(p.name "$counter")
+  end
+  local COUNTER = "local hook = table.remove(package.loaded.$hooks) if hook then hook() end $LOADS = ($LOADS or 0) + 1 return {}"
+
+  in_project("restores a module that was loading again when the undo came", function(p)
+    p.write("counter", COUNTER)
+    local old = require_counter(p)
+    p.write("counter", COUNTER .. " -- edited")
+    local reading = take()
+
+    truthy(require_counter(p, function() code.undo(reading) end) == old)
+    equal(rawget(_G, p.name "$LOADS"), 1)
+  end)
+
+  in_project("restores no globals of a module whose load the reload interrupted", function(p)
+    p.write("counter", COUNTER)
+    local reading
+    require_counter(p, function()
+      p.write("counter", COUNTER .. " -- edited")
+      reading = take()
+    end)
+    code.undo(reading)
+
+    require_counter(p)
+    equal(rawget(_G, p.name "$LOADS"), 1)
+  end)
+
   in_project("finds the errors of a newly required module", function(p)
     till(p)
     p.behavior("till", "require '$fresh'", "1")

@@ -71,6 +71,18 @@ function M.forget(key)
   end
 end
 
+--- Drops this release's value of each field that the module `key` has set.
+---@param globals dozor.runtime.Globals
+---@param key string
+function M.discard(globals, key)
+  for field in pairs(fields) do
+    if field.key == key and globals[field] then
+      if field.owner == globals then switch_field(field, {}) end
+      globals[field] = nil
+    end
+  end
+end
+
 --- Sets each field for which this release has a value. All other fields keep their current values, because
 --- processes of an older release may need them.
 ---@param globals dozor.runtime.Globals

@@ -232,6 +232,13 @@ local function install_fallback_globals(undone)
   end)
 end
 
+local restored = {} -- name -> the module that an undo has put back, until the modules are next replaced
+
+--- True if `package.loaded` has the module because an undo has put it back. An undo may come at any time
+--- during a `require`, which must then not run the module a second time.
+---@param name string
+function M.is_restored(name) return loaded[name] ~= nil and loaded[name] == restored[name] end
+
 local function switch_modules(old, new)
   for name in pairs(M.file_modules) do
     current.modules[name] = loaded[name]
@@ -241,6 +248,7 @@ local function switch_modules(old, new)
   if undone then module_globals.hide(undone.globals) end
 
   local known = switch_revision(MODULES, current, old, new) or { modules = {}, globals = {} }
+  if new.number ~= number_of(old) then restored = known.modules end
   current = { snapshot = snapshots.open(new.snapshot), modules = {}, globals = known.globals }
   for name in pairs(M.file_modules) do
     local stays = facts.once[MODULE .. name] and not (new.returning and new.returning[MODULE .. name])
@@ -374,6 +382,14 @@ function M.is_replaced(fn)
   if not copies[fn] then return false end
   runtime_settings.apply_data()
   return is_outdated(copies[fn])
+end
+
+--- Removes the globals that the module `fn` has set from its release, after the module's value has been
+--- dropped. If an undo restores that release, the module is loaded again, and must not find them.
+---@param fn function for which `is_replaced` is true
+function M.discard(fn)
+  local copy = copies[fn]
+  if copy.release then module_globals.discard(copy.release.globals, copy.key) end
 end
 
 --- Calls `fn`, and returns its first result. The files that `fn` reads and the modules that it requires are

@@ -112,6 +112,8 @@ LUA
   expect out "served, paused, and served again"
 }
 
+would_move_to() { "$dozor" rebalance --dry-run --node "$1" 2>&1 | grep -F "would move from $1 to $2" >/dev/null; } # FROM TO
+
 a_node_that_leaves_reports_every_child_that_it_has_moved() {
   port="$(free_port 2)"
   node a "$meters" --store "$POSTGRES" --store-prefix leaves --log-level debug
@@ -120,6 +122,7 @@ a_node_that_leaves_reports_every_child_that_it_has_moved() {
   yields a "(function() for i = 1, 20 do dozor.supervisor.ensure_child('site', 'm' .. i) end return 20 end)()" 20 || fail "no meters"
   node b "$meters" --store "$POSTGRES" --store-prefix leaves
   has_shared b
+  wait_until 20 would_move_to a b || fail "a has not learnt that b accepts children"
   kill -TERM "$a"
   wait "$a" || fail "exit code $?"
   expect a "ended=20 moved=20"

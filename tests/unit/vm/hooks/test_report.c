@@ -56,6 +56,7 @@ static void suppressed_count_is_reported_when_the_lua_state_closes_at_the_latest
     sched_stop(&m->sched);
     assert_non_null(strstr(m->logged, "behavior=(table) left_out=2"));
     sched_fini(&m->sched);
+    line_queue_delete(m->shared.output, 0);
     metrics_fini(&m->metrics);
     rosters_fini(&m->rosters);
     behaviors_fini(&m->behaviors);

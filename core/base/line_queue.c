@@ -196,7 +196,7 @@ static ssize_t write_from_batch(struct line_queue *q, const struct lane *l)
     if (q->fd_kind == KIND_UNKNOWN)
         q->fd_kind = output_has_reader(q->fd) ? KIND_POLLED : KIND_FILE;
 
-    /* What io.write has left in the stream's buffer goes before a new batch, to preserve the order. */
+    /* Flush the text that io.write has buffered before starting a new batch, to preserve the order. */
     if (q->stream && l->batch_done == 0 && __fpending(q->stream) > 0) {
         if (!output_ready(q->fd))
             return 0;

@@ -10,7 +10,7 @@
 void connection_log_limit(const struct connection *c, enum serve_topic topic, const char *why);
 /* Logs a warning about a mistake of the application, such as an invalid response. */
 void connection_log_mistake(const struct connection *c, enum serve_topic topic, const char *text);
-/* Logs a TLS failure. This is no warning, because scanners cause such failures on any public port. */
+/* Logs a TLS failure. It is not a warning, because scanners cause such failures on any public port. */
 void connection_log_tls_failure(const struct connection *c, const char *why);
 /* Logs which timeout has expired. An idle connection of a stopping server is not logged. */
 void connection_log_timeout(const struct connection *c);

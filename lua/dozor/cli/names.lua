@@ -33,7 +33,7 @@ local M = {}
 ---@field follows_code? boolean node_files.has_unseen_code, when the spec is read
 ---@field is_shared? boolean
 ---@field is_template? boolean the supervisor starts only on demand
----@field is_in_options? boolean a server or a pool starts the process, so it is no supervisor's child
+---@field is_in_options? boolean a server or a pool starts the process, and no supervisor does
 ---@field is_nested? boolean the spec is a child's, so one node that can read it is enough
 ---@field enclosing table<string, boolean> by path, the files that have led to the spec
 

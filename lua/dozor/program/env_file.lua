@@ -21,7 +21,7 @@ local function trim(text) return text:sub(text:find "[^ \t]" or #text + 1):match
 
 --- Returns a value that is not in single quotes with its references replaced, or nil and its problem.
 local function expand(value, file)
-  -- A placeholder stands for each known name, so that the checks do not apply to the inserted text.
+  -- Replace each known reference with "x" first, so that the checks do not apply to the inserted text.
   local unexpanded = value:gsub(REFERENCE, function(name)
     file.inserted_bytes = file.inserted_bytes + #(file.variables[name] or "")
     return file.variables[name] and "x"

@@ -342,7 +342,7 @@ function handle.settle() code.settle() end
 ---@class dozor.reload.Reply
 ---@field type "reply"
 ---@field pid dozor.Pid
----@field number integer that of the request
+---@field number integer the request's number
 ---@field ok boolean
 ---@field value any the result, or the error
 ---@field is_stopping? boolean

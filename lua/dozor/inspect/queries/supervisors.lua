@@ -89,7 +89,7 @@ end
 
 ---@class dozor.inspect.Found a supervisor, a child, a unit or a registered process
 ---@field path string
----@field sup? dozor.Pid the supervisor itself, or that of the child
+---@field sup? dozor.Pid the supervisor itself, or the child's supervisor
 ---@field is_supervisor? true
 ---@field is_local_supervisor? boolean
 ---@field child? dozor.inspect.PlainChild

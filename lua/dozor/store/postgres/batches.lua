@@ -378,7 +378,7 @@ local function may_blame_operation(self, failure)
 end
 
 --- Prepares another attempt at a group that has failed, or raises the error. If an operation may be at fault,
---- those of the page are tried one by one, and only the guilty one fails.
+--- the page's operations are tried one by one, so that only the faulty one fails.
 local function take_failure(self, group, failure, results)
   local first = group[1]
   if CONFLICTS[failure.sqlstate] then

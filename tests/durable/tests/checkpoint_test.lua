@@ -101,7 +101,6 @@ end
 
 --- Makes 100 checkpoints of 50 KB due while the store hangs. Returns the number of saves that have begun, and a function that ends the hang.
 local function crowd_hung_store(hang_ms)
-  start()
   for i = 1, 100 do
     dozor.call(dozor.address("rooms", "r" .. i), { add = 1, extra = ("x"):rep(50000) })
   end
@@ -120,6 +119,7 @@ local function crowd_hung_store(hang_ms)
 end
 
 test("checkpoints wait for room in the store's queue, and killed waiters block no others", function()
+  start()
   local saves, resume = crowd_hung_store(100)
   for i = 1, 90 do dozor.kill(dozor.whereis(dozor.address("rooms", "r" .. i))) end
   resume()
@@ -130,6 +130,7 @@ test("checkpoints wait for room in the store's queue, and killed waiters block n
 end)
 
 test("in an outage, all checkpoints are queued, so that they outlive their children", function()
+  start()
   local _, resume = crowd_hung_store(3000)
   dozor.kill(dozor.whereis(dozor.address("rooms", "r100")))
   resume()
@@ -139,6 +140,7 @@ test("in an outage, all checkpoints are queued, so that they outlive their child
 end)
 
 test("a child that is stopped while it waits for room saves its checkpoint", function()
+  start()
   local _, resume = crowd_hung_store(100)
   dozor.spawn(function()
     dozor.sleep(100)
@@ -151,6 +153,7 @@ end)
 test("on a well-filled worker, checkpoints wait for room even in an outage, and a stop loses none", function()
   local memory_mb = core.worker_memory_mb
   core.worker_memory_mb = 1 -- the worker looks full to the store's client, but kills no process
+  start()
   local saves, resume = crowd_hung_store(3000)
 
   local stopped = 0
@@ -167,6 +170,49 @@ test("on a well-filled worker, checkpoints wait for room even in an outage, and 
 
   test.equal(saves, 43)
   for i = 1, 100 do test.equal(saved("rooms/r" .. i), 1) end
+end)
+
+--- Wakes a room on a well-filled worker. Its `init` returns when the store hangs and other checkpoints wait for room. Ends the hang
+--- `hang_ms` later, and returns how long the rest of the start has taken.
+local function wake_behind_checkpoints(hang_ms)
+  local memory_mb, init = core.worker_memory_mb, Room.init
+  core.worker_memory_mb = 1
+  local is_crowded, init_ended_at
+  function Room.init()
+    if dozor.child_id() == "late" then
+      test.eventually(function() return is_crowded end)
+      init_ended_at = dozor.now()
+    end
+    return init()
+  end
+
+  start()
+  local outcome
+  dozor.spawn(function() outcome = { pcall(dozor.call, dozor.address("rooms", "late"), {}) } end)
+  local _, resume = crowd_hung_store(100)
+  is_crowded = true
+  dozor.spawn(function()
+    dozor.sleep(hang_ms)
+    resume()
+  end)
+
+  test.eventually(function() return outcome end, 10000)
+  local took_ms = dozor.now() - init_ended_at
+  dozor.sleep(hang_ms)
+  core.worker_memory_mb, Room.init = memory_mb, init
+
+  test.equal(outcome, { true, 0 })
+  return took_ms
+end
+
+test("on a well-filled worker, a child that wakes waits behind the checkpoints", function()
+  local took_ms = wake_behind_checkpoints(600)
+  assert(took_ms > 400 and took_ms < 1000, took_ms)
+end)
+
+test("the checkpoints of other children do not make a start time out", function()
+  local took_ms = wake_behind_checkpoints(8000)
+  assert(took_ms < 2500, took_ms)
 end)
 
 test("the period counts from the first unsaved turn", function()

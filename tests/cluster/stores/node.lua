@@ -22,7 +22,9 @@ end
 if kind == "scripted" then
   dozor.supervisor.start_shared(dofile "behaviors/totals.lua")
 elseif kind ~= "shared" and os.getenv "NAME" == "a" then
+  local deadline = dozor.now() + 60000
   while #dozor.cluster.nodes() < 3 do
+    assert(dozor.now() < deadline, "the other nodes have not connected")
     dozor.sleep(50)
   end
   dozor.supervisor.start(dofile "behaviors/totals.lua")

@@ -237,13 +237,17 @@ function M.prepare(given, spec_name)
   return spec
 end
 
+--- The time limits of a supervisor that the config lists.
+---@class dozor.routing.ConfiguredStart
+---@field start_deadline? number at the node's start: when to stop waiting for nodes and for the store
+---@field waits_until? number in a reload: the latest time to stop waiting for the expected nodes
+
 --- See `supervisor.start_shared`.
 ---@param given table
 ---@param spec_name? string the name under which the spec is registered
----@param start_deadline? number for a config's supervisor: when to stop waiting for nodes and for the store
----@param waits_until? number for other supervisors: the latest time to stop waiting for the expected nodes
+---@param configured? dozor.routing.ConfiguredStart absent if a script starts the supervisor
 ---@return string name
-function M.start_shared(given, spec_name, start_deadline, waits_until)
+function M.start_shared(given, spec_name, configured)
   local spec = M.prepare(given, spec_name)
   local name = spec.name
   if name == nil then
@@ -258,10 +262,7 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
       .. "dozor run, and the memory store, are never shared. Without a shared store, use supervisor.start"
     invalid("store", text)
   end
-  if location.shared_file() and not core.simulated then
-    local is_configured = (start_deadline or waits_until) ~= nil -- the node's start or a reload adds it
-    outsiders.note_shared_supervisor(is_configured)
-  end
+  if location.shared_file() and not core.simulated then outsiders.note_shared_supervisor(configured ~= nil) end
   specs.each_child(given, check_child)
 
   local coordinator_pid = coordinator.pid()
@@ -269,6 +270,7 @@ function M.start_shared(given, spec_name, start_deadline, waits_until)
   local supervisor = core.result()
   M.warn_of_idle_timeout(spec)
 
+  local start_deadline, waits_until = (configured or {}).start_deadline, (configured or {}).waits_until
   local registration = M.registration_of(spec)
   registration.supervisor = supervisor
   registration.has_shared_store = store.shared()

@@ -220,7 +220,7 @@ end
 ---@param watch? dozor.planned.Watch
 ---@return string name
 function M.add(spec, spec_name, watch)
-  local name = shared_supervisor.start_shared(spec, spec_name, nil, core.now() + PEERS_MS)
+  local name = shared_supervisor.start_shared(spec, spec_name, { waits_until = core.now() + PEERS_MS })
   local context = new_context(name, {})
   run_serialized(context, function() update.direct(target_of(context, true), context, {}, watch) end)
   return name

@@ -404,7 +404,8 @@ function M.routes(routes)
 
     -- `finish` takes a caller that no longer waits for one that the route has answered. That is wrong if the
     -- caller has left while its call was queued.
-    local caller = from ~= nil and core.awaits(from) and from or nil
+    local is_awaited = from ~= nil and core.awaits(from)
+    local caller = is_awaited and from or nil
     return finish(statuses, request, caller, xpcall(run, with_traceback, route, before, request, state, from))
   end
 

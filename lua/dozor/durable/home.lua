@@ -195,7 +195,9 @@ end
 ---@param path string the process's path
 ---@return string? refusal why it must not run here
 function M.admit(path)
-  if not core.is_clustered() or location.url() or core.simulated and store.shared() then return nil end
+  local has_cluster_store = location.url() or (core.simulated and store.shared())
+  if has_cluster_store or not core.is_clustered() then return nil end
+
   local sup = core.own_info().supervisor
   if sup == last_at_home then return nil end
   local step = { path = path, sup = sup }

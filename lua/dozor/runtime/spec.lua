@@ -272,7 +272,8 @@ function M.check_args(child, get, is_template)
 
   inner.field = "args[1]." .. inner.field
   inner.is_in_handler = inner.is_in_handler or role == "handler"
-  return inner.is_certain and inner or problem or inner
+  if inner.is_certain then return inner end
+  return problem or inner
 end
 
 -- ---------------------------------------------------------------------------------------------- preparing --

@@ -82,7 +82,8 @@ local function anchored(path)
 
   local current = require("luv").cwd()
   local first = runtime_settings.fixed("store_cwd", function() return current or false end)
-  return first and first ~= current and first .. "/" .. path or path
+  local has_moved = first and first ~= current
+  return has_moved and first .. "/" .. path or path
 end
 
 ---@return dozor.store.Settings

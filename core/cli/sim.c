@@ -367,7 +367,7 @@ static int sim_main(int argc, char **argv)
 const struct cli_command cli_sim = {
     .name = "sim",
     .usage = "sim [OPTION...] CONFIG.lua",
-    .summary = "run a cluster under simulated faults (experimental)",
+    .summary = "run a cluster under simulated faults",
     .help =
         "Simulates a cluster many times. In each run, a seed determines the clocks, the network and all\n"
         "random choices. Connections break, clocks drift, stores fail, and nodes stall, freeze, crash,\n"

@@ -51,7 +51,7 @@ manual_page_has_the_tables_and_paragraphs_of_the_help() {
   expect out ".B state show CHILD"
   expect out ".B state adopt PATH BEHAVIOR"
   expect out "Inside an id, write / as %2F"
-  expect out ".SS sim (experimental)"
+  expect out ".SS trace (experimental)"
   ! grep '^ ' "$work/out.log" || fail "roff would wrap these indented lines as prose"
 }
 

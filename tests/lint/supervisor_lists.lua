@@ -54,6 +54,7 @@ local selectors = words("core/supervisor/machine/selector.c", "const selector_bu
 expect(selectors, TYPES, "@alias dozor.Selector", "| " .. STRING)
 
 local stats = words("core/supervisor/info.c", "void put_stats(", "build_k%l+%(b, " .. STRING)
+stats.is_local_supervisor = nil -- it is internal
 expect(stats, TYPES, "@class dozor.SupervisorStats", FIELD)
 
 table.sort(problems)

@@ -12,10 +12,11 @@ local M = {}
 ---| "down" # the service cannot answer
 
 ---@class dozor.health.Check
----@field code string experimental, but alert rules may match it, so the changelog lists every change
+---@field code string users' alert rules match it, so it is stable unless `is_experimental` is set
 ---@field severity dozor.health.Severity
 ---@field is_unready? true the problem keeps its node from serving
 ---@field begins_as_info? true the problem is only `info` while it is likely to clear by itself
+---@field is_experimental? true a minor release may change or remove the code
 ---@field rank? integer the check's position in the table
 
 --- In the order in which problems are listed: by severity, and causes before their effects.
@@ -63,7 +64,7 @@ M.ALL = {
   { code = "heap_near_limit", severity = "degraded" },
   { code = "clock_skew", severity = "degraded" },
   { code = "certificate_expiring", severity = "degraded" },
-  { code = "certificate_unusable", severity = "degraded" },
+  { code = "certificate_unusable", severity = "degraded", is_experimental = true },
   { code = "code_differs", severity = "degraded", begins_as_info = true },
   { code = "check_failed", severity = "degraded" },
 

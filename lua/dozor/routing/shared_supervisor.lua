@@ -262,7 +262,9 @@ function M.start_shared(given, spec_name, configured)
       .. "dozor run, and the memory store, are never shared. Without a shared store, use supervisor.start"
     invalid("store", text)
   end
-  if location.shared_file() and not core.simulated then outsiders.note_shared_supervisor(configured ~= nil) end
+  if location.shared_file() and not core.simulated then
+    outsiders.note_shared_supervisor(configured ~= nil)
+  end
   specs.each_child(given, check_child)
 
   local coordinator_pid = coordinator.pid()

@@ -82,6 +82,10 @@ function M.info(pid, timeout_ms)
   )
 end
 
+--- The statistics also have a field that is not public.
+---@class dozor.SupervisorStats
+---@field is_local_supervisor? boolean the supervisor is one node's share of a shared supervisor
+
 --- Converts a reply to STATS, in place, to its public form, in which an absent limit is "infinity" as in a
 --- spec. The core cannot send that form, because the reply is part of the wire protocol. core/api/request.c
 --- does the same conversion for C.

@@ -26,7 +26,7 @@ jobs:
           - job: cluster
             packages: patroni python3-etcd etcd-server
           - job: upgrade
-            packages: ca-certificates ccache git
+            packages: ca-certificates ccache git sqlite3
     container:
       image: debian:12
       # The tests need a process 1 that reaps orphans, and the right to create network namespaces.

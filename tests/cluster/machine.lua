@@ -64,15 +64,34 @@ function M:add_disk(folder, project)
   M.shell("mkdir -p %s && cp -p %s/secret %s && cp -r %s %s/project", self.disk, folder, self.disk, project, self.disk)
 end
 
+--- Returns a place for a further program on this machine. It shares the network and the disk, but has its own address and
+--- log. It also has its own runtime directory, so that a command of dozor reaches the cluster through that program.
+function M:add_tenant(name, folder)
+  self.tenant_count = (self.tenant_count or 0) + 1
+  local ip = self.ip:gsub("%d+$", 2 + self.tenant_count)
+  M.shell("ip -n %s address add %s dev eth0 && ip route add %s dev %s", self.namespace, ip, ip, self.namespace)
+  M.shell("mkdir -m 700 %s/run-%s", self.disk, name)
+
+  local tenant = { name = name, namespace = self.namespace, ip = ip, disk = self.disk, runtime = "/tmp/run-" .. name }
+  tenant.log = ("%s/%s.log"):format(folder, name)
+  return setmetatable(tenant, M)
+end
+
+--- Returns the arguments of `ip` that run the rest of its arguments on a machine with a disk.
+local function on_disk(self)
+  local runtime = self.runtime and "XDG_RUNTIME_DIR=" .. self.runtime
+  return { "netns", "exec", self.namespace, ON_MACHINE, self.disk, "env", runtime }
+end
+
 --- Runs a program on a machine with a disk, and returns its output. Raises if it fails.
 ---@param line string the program and its arguments, as for a shell
-function M:run(line) return M.shell("ip netns exec %s %s %s %s", self.namespace, ON_MACHINE, self.disk, line) end
+function M:run(line) return M.shell("ip %s %s", table.concat(on_disk(self), " "), line) end
 
 --- Starts the machine's program. `exit_code` is set when it has ended.
 ---@param command string[]
 function M:start(command)
-  local args = { "netns", "exec", self.namespace, "env", "LC_ALL=C", unpack(command) }
-  if self.disk then args = { "netns", "exec", self.namespace, ON_MACHINE, self.disk, "env", unpack(command) } end
+  local args = self.disk and on_disk(self) or { "netns", "exec", self.namespace, "env", "LC_ALL=C" }
+  table.move(command, 1, #command, #args + 1, args)
 
   local log, process = assert(uv.fs_open(self.log, "a", 420)), nil
   self.exit_code = nil

@@ -5,7 +5,7 @@
 ---     --list    print the names of the rows
 ---     --keep    keep the logs and histories even if all rows pass
 ---     --connections=N   the nodes' `store_connections`; default: 1, as on a machine with up to 7 cores
----     --old=DOZOR       an earlier build, for the row release-upgrade, which is otherwise left out
+---     --old=DOZOR       an earlier build, for the rows release-upgrade-*, which are otherwise left out
 ---
 --- A row fails on any failed request to a healthy node, stale read, wrong sum or restart of an account on a
 --- healthy node, and if the time until every account is served again exceeds its bound. It also fails on a
@@ -89,6 +89,10 @@ local function has_programs()
   for _, row in ipairs(chosen) do
     if row.has_patroni and not pcall(machine.shell, "command -v patroni && command -v etcd") then
       print(("skipped: %s needs Patroni and etcd (Debian: patroni, python3-etcd, etcd-server)"):format(row.name))
+      return false
+    end
+    if row.has_sqlite and not pcall(machine.shell, "command -v sqlite3") then
+      print(("skipped: %s needs SQLite's shell (Debian: sqlite3)"):format(row.name))
       return false
     end
   end

@@ -1,4 +1,4 @@
---- mixed.lua - what the row release-upgrade checks while two builds share a cluster, besides the clients' load: listed
+--- mixed.lua - what the rows release-upgrade-* check while two builds share a cluster, besides the clients' load: listed
 --- and added children, the commands and reloads. Each check runs through a node of each build.
 
 local dozor = require "dozor"
@@ -53,7 +53,7 @@ local function check_reports(w, via, other, path)
     assert(not output:find "replied with an error", ("%s omits a node:\n%s"):format(what, output))
   end
 
-  expect("nodes", other.ip)
+  expect("nodes", other.id)
   expect("tree crew", "member-3")
   expect("why " .. path, "running on " .. ask_member(w, via, path).node)
   expect("call accounts/account-1 read", "balance")

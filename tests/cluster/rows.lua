@@ -398,9 +398,8 @@ row("rolling-upgrade", AT_ONCE_MS, function(w)
 end, { follows_readyz = true, is_short = true })
 
 --- Upgrades from an earlier build, which has created the store, to this one, and rolls that back. The supervisor `crew` is on
---- a, which restarts first, so each build supervises children on the other. The row checks compatibility and not speed, so its
---- bound is a call's timeout, and the clients get more time to see /readyz fail.
-row("release-upgrade", 15000, function(w)
+--- a, which restarts first, so each build supervises children on the other.
+local function upgrade_and_roll_back(w)
   w:hit "abc" -- a reload restarts the accounts
   for _, program in ipairs { dozor.uv.exepath(), w.program } do
     w.program = program
@@ -409,7 +408,15 @@ row("release-upgrade", 15000, function(w)
     restart_gracefully(w, "b")
     restart_gracefully(w, "c")
   end
-end, { starts_old = true, has_config = true, follows_readyz = true, shutdown_delay_ms = 5000 })
+end
+
+-- These rows check compatibility and not speed, so their bound is a call's timeout, and the clients get more time to see
+-- /readyz fail.
+for _, store in ipairs { "postgres", "sqlite" } do
+  local options = { starts_old = true, has_config = true, follows_readyz = true, shutdown_delay_ms = 5000 }
+  options.has_sqlite = store == "sqlite"
+  row("release-upgrade-" .. store, 15000, upgrade_and_roll_back, options)
+end
 
 row("rolling-restart-two-at-once", AT_ONCE_MS, function(w)
   w:hit "ab"

@@ -33,7 +33,19 @@ local function start_patroni(self)
   self.patroni:start()
 end
 
+--- Makes one machine for all nodes, which share the file in its directory `state`.
+local function prepare_sqlite(self)
+  self.host = machine.new("host", self.folder)
+  self.host:add_disk(self.folder, SERVICE)
+  self.url = "state"
+
+  local path = self.host.disk .. "/project/state/cluster.db"
+  local function sql(_, statement) return (machine.shell('sqlite3 -readonly %s "%s"', path, statement):gsub("\n$", "")) end
+  self.primary = { sql = sql }
+end
+
 local function start_store(self)
+  if self.row.has_sqlite then return prepare_sqlite(self) end
   if self.row.has_patroni then return start_patroni(self) end
   self.db = database.new("db", self.folder)
   self.machines[1], self.store = self.db.machine, self.db.machine
@@ -60,12 +72,17 @@ function M:named(names)
   return nodes
 end
 
-local function id_of(node) return ("%s@%s:7000"):format(node.name, node.ip) end
-
---- Returns a new machine with its own copy of the service.
+--- Returns a new machine with its own copy of the service, or on SQLite a place on the only machine.
 local function new_node(self, name)
+  if self.host then
+    local node = self.host:add_tenant(name, self.folder)
+    node.id = ("%s@%s:%d"):format(name, self.host.ip, 7000 + #self.nodes)
+    return node
+  end
+
   local node = machine.new(name, self.folder)
   node:add_disk(self.folder, SERVICE)
+  node.id = ("%s@%s:7000"):format(name, node.ip)
   return node
 end
 
@@ -73,17 +90,18 @@ end
 function M:launch(names)
   local ids = {}
   for i, node in ipairs(self.nodes) do
-    ids[i] = id_of(node)
+    ids[i] = node.id
   end
 
   for _, node in ipairs(self:named(names)) do
     local command = {
       "RELEASE=" .. self.release,
+      "HTTP_HOST=" .. node.ip,
       "NODES=" .. table.concat(ids, ","),
       self.program,
       self.row.has_config and "up" or "run",
       "--node",
-      id_of(node),
+      node.id,
       "--store",
       node.url or self.url,
       "--store-connections",
@@ -168,13 +186,26 @@ function M:ask(name, path, json)
   return assert(response.json, response.body)
 end
 
+local QUERIES = {
+  postgres = {
+    unfinished = "SELECT receiver FROM dozor_message UNION ALL SELECT convert_to(id, 'UTF8') FROM dozor_state "
+      .. "WHERE state #>> '{workflow,status}' IN ('running', 'waiting') LIMIT 1",
+    states = "SELECT json_object_agg(id, state) FROM dozor_state WHERE supervisor = '%s'",
+  },
+  sqlite = {
+    unfinished = "SELECT receiver FROM dozor_message UNION ALL SELECT id FROM dozor_state "
+      .. "WHERE state -> 'workflow' ->> 'status' IN ('running', 'waiting') LIMIT 1",
+    states = "SELECT json_group_object(id, json(state)) FROM dozor_state WHERE supervisor = '%s'",
+  },
+}
+
+local function queries_of(self) return self.row.has_sqlite and QUERIES.sqlite or QUERIES.postgres end
+
 --- Waits until the queue is empty and no order is in progress. One statement sees both at the same moment.
 function M:drain()
-  local unfinished = "SELECT receiver FROM dozor_message UNION ALL SELECT convert_to(id, 'UTF8') FROM dozor_state "
-    .. "WHERE state #>> '{workflow,status}' IN ('running', 'waiting') LIMIT 1"
   wait_until("all messages and orders are finished", function()
     dozor.sleep(100)
-    return self.primary:sql(unfinished) == ""
+    return self.primary:sql(queries_of(self).unfinished) == ""
   end)
   self:note "all messages and orders are finished"
 end
@@ -196,8 +227,7 @@ end
 
 --- Returns the saved states of a supervisor's children, and writes them to a file.
 local function saved_states(self, supervisor)
-  local statement = "SELECT json_object_agg(id, state) FROM dozor_state WHERE supervisor = '%s'"
-  local text = self.primary:sql(statement:format(supervisor))
+  local text = self.primary:sql(queries_of(self).states:format(supervisor))
   local file = assert(io.open(("%s/%s.json"):format(self.folder, supervisor), "w"))
   file:write(text)
   file:close()

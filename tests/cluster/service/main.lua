@@ -11,7 +11,7 @@ dozor.supervisor.start_shared { name = "guests", child_template = { behavior = "
 dozor.supervisor.start {
   node_selector = "local",
   children = {
-    { id = "web", behavior = "http_server", args = { { host = "0.0.0.0", port = 8080, behavior = "api" } } },
+    { id = "web", behavior = "http_server", args = { { host = os.getenv "HTTP_HOST", port = 8080, behavior = "api" } } },
   },
 }
 dozor.set_ready(true)

@@ -98,6 +98,25 @@ drained_root_still_tells_the_others_that_they_share_its_file() {
   ! answers top/x "on a" || fail "the child has not moved"
 }
 
+first_durable_children_of_a_node_start_during_an_outage() {
+  new_cluster ''
+  sed -i 's/ supervisors = / shared_supervisors = { { name = "bank", children = { sum("z", { node = "b" }) } } },&/' a/cluster.lua
+  for node in c b a; do launch "$node" a; done
+  add bank/z 1 b
+
+  exec {turn}<a/dozor-state/cluster.db.turn
+  flock "$turn"
+  run 124 timeout 3 "$dozor" call bank/z 1 # makes b notice the outage
+  run 0 "$dozor" shell --node a <<'LUA'
+dozor.supervisor.start_child("top", { id = "x", behavior = "sum", node_selector = { where = { name = "b" } } })
+dozor.supervisor.start_child("top", { id = "y", behavior = "sum", node_selector = { node = "c" } })
+LUA
+  exec {turn}<&-
+
+  add top/x 500 b
+  add top/y 5 c
+}
+
 where_pins_a_child_if_it_matches_only_one_listed_node() {
   new_cluster 'sum("x", { where = { name = "c" } })'
   launch_apart
@@ -300,6 +319,7 @@ run_tests \
   nodes_with_other_files_decline_a_child_and_the_roots_node_takes_it \
   child_fails_over_between_nodes_that_open_one_file_but_not_to_a_copy \
   drained_root_still_tells_the_others_that_they_share_its_file \
+  first_durable_children_of_a_node_start_during_an_outage \
   where_pins_a_child_if_it_matches_only_one_listed_node \
   where_that_also_matches_a_node_that_is_down_pins_nothing \
   child_stays_on_the_only_file_that_has_its_record \

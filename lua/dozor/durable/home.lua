@@ -17,6 +17,7 @@ local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local core_request = require "dozor.runtime.request"
 local runtime_settings = require "dozor.runtime.settings"
+local users = require "dozor.store.sqlite.users"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -107,13 +108,19 @@ end
 
 -- ----------------------------------------------------------------------------------------------- the home --
 
+--- Returns the id of this node's file, once this node is among the file's users. Only then can another node
+--- recognise it as one. The store is asked only if necessary, so that an outage does not fail a start.
+local function open_file()
+  local opened = users.includes(location.settings().path, core.node()) and location.expected_id()
+  if opened then return opened.id end
+
+  local reply, err = store.try "store_id"
+  return reply and reply.id or error(err, 0)
+end
+
 local function send_question(root_node)
   if root_node == core.node() then return home_process.ask(root_node, { node = root_node }) end
-
-  -- Another node recognises this one as a user of its file only after this node has opened the file.
-  local opened, err = store.try "store_id"
-  if not opened then error(err, 0) end
-  return home_process.ask(root_node, { node = core.node(), store_id = opened.id })
+  return home_process.ask(root_node, { node = core.node(), store_id = open_file() })
 end
 
 --- Returns what the root's node says about this node's file. A failure is not the child's, so this node then
@@ -211,7 +218,12 @@ function M.admit(path)
   end
 
   local root_node = root_node_of(step)
-  local reply = ask_root_once(root_node)
+  local has_reply, reply = pcall(ask_root_once, root_node) ---@type boolean, any
+  if not has_reply then -- a child that can be pinned is safe whatever the reply would have been
+    if pin_by_selector(step, root_node) then return nil end
+    error(reply, 0)
+  end
+
   if reply.is_home then
     last_at_home = sup
     return nil

@@ -224,6 +224,24 @@ peer_that_returns_with_a_database_does_not_take_a_child_from_the_file() {
   await_answer top/x "500 on a"
 }
 
+idle_client_on_a_database_does_not_keep_a_shared_tree_from_moving() {
+  new_cluster ''
+  local back='{ where = { role = "back" }, by = "round_robin" }'
+  local tree="{ name = 'tree', strategy = 'one_for_all', node_selector = 'last', children = { sum('x', $back), sum('y', $back) } }"
+  sed -i "s/node(\"a\", 0), //; s/ supervisors = .*/ shared_supervisors = { $tree } }/" a/cluster.lua
+  launch b a && launch c a
+  add tree/x 500 ""
+
+  echo 'require("dozor").receive "infinity"' >idle.lua
+  start client "$dozor" run --node "client@127.0.0.1:$port" --seeds "b@127.0.0.1:$((port + 1))" \
+    --store "$POSTGRES" --store-prefix client idle.lua
+  wait_until says b "client@" || fail "the client does not join"
+
+  kill "${pids[c]}" && wait "${pids[c]}"
+  await_answer tree/x "500 on b"
+  await_answer tree/y "0 on b"
+}
+
 children_pinned_to_two_files_are_reported_and_make_a_backup_incomplete() {
   new_cluster 'sum("x", { node = "a" }), sum("y", { node = "b" })'
   launch_apart
@@ -328,6 +346,7 @@ run_tests \
   file_that_was_moved_to_the_database_is_not_used_again \
   root_that_has_started_alone_without_the_database_is_reported \
   peer_that_returns_with_a_database_does_not_take_a_child_from_the_file \
+  idle_client_on_a_database_does_not_keep_a_shared_tree_from_moving \
   children_pinned_to_two_files_are_reported_and_make_a_backup_incomplete \
   default_store_is_not_created_for_unlisted_nodes_but_an_existing_one_serves \
   script_may_not_create_the_default_store_if_another_machine_is_listed \

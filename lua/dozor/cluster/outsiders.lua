@@ -22,10 +22,14 @@ local function refuse(code, cause, other_way_out)
   errors.raise(code, text:format(cause, other_way_out or ""), { field = "store" })
 end
 
+--- True if a shared supervisor has started on this node's SQLite file.
+---@return boolean
+function M.shares_local_file() return runtime_settings.fixed "shares_local_file" ~= nil end
+
 --- Notes that this node looks for outsiders. Raises `invalid_config` if it has a shared supervisor on SQLite.
 ---@param cause string how it looks for them
 function M.note_search(cause)
-  if runtime_settings.fixed "shares_local_file" then refuse("invalid_config", cause) end
+  if M.shares_local_file() then refuse("invalid_config", cause) end
   runtime_settings.fixed("outsider_search", function() return cause end)
 end
 

@@ -14,6 +14,7 @@ local errors = require "dozor.runtime.errors"
 local events = require "dozor.events"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
+local outsiders = require "dozor.cluster.outsiders"
 local process = require "dozor.process"
 local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
@@ -126,7 +127,10 @@ end
 ---@return string[]? home_nodes
 local function compare(question)
   if location.url() then return false, { core.node() } end
-  if next(postgres_peers) and not next(nodes_at_home) then return false, util.sorted_keys(postgres_peers) end
+
+  -- A shared tree that has moved here has used the file, although none of its children has asked this node.
+  local is_file_in_use = next(nodes_at_home) or outsiders.shares_local_file()
+  if next(postgres_peers) and not is_file_in_use then return false, util.sorted_keys(postgres_peers) end
 
   -- A node of `dozor run` shares its file with no other node. Its children may still run on servers that
   -- share one, so the first file that it is asked about becomes the home.

@@ -206,6 +206,7 @@ root_that_has_started_alone_without_the_database_is_reported() {
   add top/x 500 a
   launch b b --store "$POSTGRES" --store-prefix late
   wait_until prints "does not use the same store as b" status || fail "the status does not report the stores"
+  run 0 "$dozor" state backup "$work/whole.db" --node a # b has saved nothing
 }
 
 peer_that_returns_with_a_database_does_not_take_a_child_from_the_file() {

@@ -49,16 +49,19 @@ end
 local function nodes_on_other_stores()
   if not location.shared_file() or core.simulated then return nil end
 
-  local names = {}
+  local leases = {} -- of the nodes that have replied; false if a node saves nothing
   for _, reply in ipairs((nodes.query "node")) do
-    local lease = reply.value.lease
-    if reply.node == core.node() then
-      for _, other in ipairs(lease and lease.other_stores or {}) do -- such a node may have left
-        names[text.short(other)] = true
-      end
-    elseif lease and not uses_this_file(reply.node) then
-      names[text.short(reply.node)] = true
-    end
+    leases[reply.node] = reply.value.lease or false
+  end
+
+  local names = {}
+  for node, lease in pairs(leases) do
+    if lease and node ~= core.node() and not uses_this_file(node) then names[text.short(node)] = true end
+  end
+
+  -- This node also remembers a node with another store that has left.
+  for _, node in ipairs((leases[core.node()] or {}).other_stores or {}) do
+    if leases[node] == nil then names[text.short(node)] = true end
   end
   return next(names) and table.concat(util.sorted_keys(names), ", ")
 end

@@ -79,6 +79,8 @@ child_fails_over_between_nodes_that_open_one_file_but_not_to_a_copy() {
   crash c
   await_answer top/x "500 on b"
   ! says b warn || fail "b warns"
+  mv dozor/b@*.sock hidden # as if b ran in another container
+  run 0 "$dozor" state backup "$work/shared.db" --node b
 
   launch c a
   wait_until prints "3 of 3 nodes" status || fail "c does not return"

@@ -397,10 +397,18 @@ local function check_backup_node(client)
   serve.refuse(problem, text.short(core.node()), table.concat(others, ", "))
 end
 
+--- Returns the id of the connected node that has this name, or else the argument itself.
+local function id_of(name)
+  for _, node in ipairs(require("dozor.cluster").nodes()) do
+    if node.name == name then return node.id end
+  end
+  return name
+end
+
 function actions.backup(client, file)
   local is_one_of_many = core.is_clustered() and not store.shared()
   local chosen = client.options.node
-  local wants_other_file = location.shared_file() and chosen and not uses_this_file(chosen)
+  local wants_other_file = location.shared_file() and chosen and not uses_this_file(id_of(chosen))
   if is_one_of_many or wants_other_file then check_backup_node(client) end
 
   local omitted = nodes_on_other_stores()

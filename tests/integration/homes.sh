@@ -319,6 +319,12 @@ reload_may_not_add_a_shared_supervisor_if_another_machine_is_listed() {
   grep -q "is on another machine" out.log err.log || fail "the reload gives another reason"
 }
 
+users_own_behaviour_may_be_named_dns_discovery() {
+  new_server
+  echo 'return { init = function() return {} end }' >a/behaviors/dns_discovery.lua
+  DISCOVERY=1 serves 0
+}
+
 discovery_and_shared_supervisors_exclude_each_other_in_either_order() {
   new_server
   DISCOVERY=1 refuses "dns_discovery finds nodes" --node a
@@ -354,4 +360,5 @@ run_tests \
   default_store_is_not_created_for_unlisted_nodes_but_an_existing_one_serves \
   script_may_not_create_the_default_store_if_another_machine_is_listed \
   reload_may_not_add_a_shared_supervisor_if_another_machine_is_listed \
+  users_own_behaviour_may_be_named_dns_discovery \
   discovery_and_shared_supervisors_exclude_each_other_in_either_order

@@ -271,6 +271,21 @@ describe("reading", function()
     equal(rawget(_G, p.name "$LOADS"), 1)
   end)
 
+  in_project("restores another module's global that an interrupted load has replaced", function(p)
+    p.write("base", "$LOADS = 10")
+    p.write("counter", "require '$base' " .. COUNTER)
+    local reading
+    require_counter(p, function()
+      p.write("base", "$LOADS = 20")
+      reading = take()
+    end)
+    equal(rawget(_G, p.name "$LOADS"), 21)
+    code.undo(reading)
+
+    require_counter(p)
+    equal(rawget(_G, p.name "$LOADS"), 11)
+  end)
+
   in_project("finds the errors of a newly required module", function(p)
     till(p)
     p.behavior("till", "require '$fresh'", "1")

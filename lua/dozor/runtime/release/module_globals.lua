@@ -14,8 +14,13 @@ local M = {}
 ---@field key string the key of the module that last set the field
 ---@field owner dozor.runtime.Globals identifies the release whose value is currently in the field
 
---- A release's value of each field. A value may be nil, so each is wrapped in a list of one element.
----@alias dozor.runtime.Globals table<dozor.runtime.Field, any[]>
+--- A release's value of one field.
+---@class dozor.runtime.FieldValue
+---@field [1] any the value, which may be nil
+---@field key string the key of the module that has set it
+---@field replaced? dozor.runtime.FieldValue what another module of the release had set before
+
+---@alias dozor.runtime.Globals table<dozor.runtime.Field, dozor.runtime.FieldValue>
 
 local LIBRARIES = { string = string, table = table, math = math, os = os, io = io }
 
@@ -31,7 +36,7 @@ end
 --- field's current value for its previous owner.
 local function switch_field(field, globals)
   if field.owner == globals then return end
-  if field.owner[field] then field.owner[field] = { rawget(field.table, field.name) } end
+  if field.owner[field] then field.owner[field][1] = rawget(field.table, field.name) end
 
   local value = (globals[field] or { field.original })[1]
   rawset(field.table, field.name, value)
@@ -42,7 +47,10 @@ local function claim(t, name, globals, key)
   local watch = watched[t]
   local field = watch.fields[name] or { table = t, name = name, original = watch.seen[name] }
   watch.fields[name], fields[field] = field, true
-  field.key, field.owner, globals[field] = key, globals, { rawget(t, name) }
+
+  local replaced = globals[field]
+  if replaced and replaced.key == key then replaced = replaced.replaced end
+  field.key, field.owner, globals[field] = key, globals, { rawget(t, name), key = key, replaced = replaced }
 end
 
 --- Compares the watched tables with their contents at the last call, and attributes each new or changed field
@@ -71,14 +79,16 @@ function M.forget(key)
   end
 end
 
---- Drops this release's value of each field that the module `key` has set.
+--- Takes back this release's value of each field that the module `key` has set. If the module has replaced
+--- another module's value, the release has that value again.
 ---@param globals dozor.runtime.Globals
 ---@param key string
 function M.discard(globals, key)
   for field in pairs(fields) do
-    if field.key == key and globals[field] then
+    local value = globals[field]
+    if value and value.key == key then
       if field.owner == globals then switch_field(field, {}) end
-      globals[field] = nil
+      globals[field] = value.replaced
     end
   end
 end

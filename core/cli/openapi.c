@@ -97,7 +97,8 @@ const struct cli_command cli_openapi = {
         "Prints an OpenAPI 3.1 document for the routes of BEHAVIOR. The project is the directory of SCRIPT\n"
         "(default: main.lua). If the behaviour or an exposed supervisor has no file in behaviors/, the "
         "script\n"
-        "runs to define it, in a simulated host without ports or a database.",
+        "runs to define it, in a simulated host without ports or a database.\n"
+        "This command is experimental.",
     .missing = "missing behaviour",
     .most = 2,
     .main = openapi_main,

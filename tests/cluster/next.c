@@ -5,15 +5,22 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "dozor.h"
 #include "vm/state/embed.h"
+
+#define QUOTE(x)   #x
+#define TEXT_OF(x) QUOTE(x)
+#define MAJOR      TEXT_OF(DZ_VERSION_MAJOR)
+#define MINOR      TEXT_OF(DZ_VERSION_MINOR)
 
 static const struct edit {
     const char *module, *before, *after;
 } edits[] = {
-    {"dozor.store.common.operations", "M.VERSION = \"1.0\"", "M.VERSION = \"1.1\""},
+    {"dozor.store.common.operations", "M.VERSION = \"" MAJOR "." MINOR "\"",
+     "M.VERSION = '" MAJOR ".' .. (" MINOR " + 1)"},
     {"dozor.store.postgres.engine", "then repair_function(self) end",
      "then transact(self, { { 'ALTER TABLE dozor_record ADD IF NOT EXISTS saved_by text' } }) end"},
-    {"dozor.store.postgres.sql", "SET version = n.version,", "SET saved_by = '1.1', version = n.version,"},
+    {"dozor.store.postgres.sql", "SET version = n.version,", "SET saved_by = 'next', version = n.version,"},
     {"dozor.routing.address", "message = message", "priority = 1, message = message"},
     {"dozor.coordinator.peers", "function M.announce()", "function M.announce() M.me.zone = 'east'"},
 };

@@ -53,7 +53,7 @@ a_node_that_is_too_old_for_its_store_changes_nothing() {
   local before version own_version
   own_version="$("$dozor" --version | grep -oP '^dozor \K\d+\.\d+')"
   everything() { records; [ -z "${POSTGRES:-}" ] || ask "SELECT * FROM dozor_lease"; }
-  for version in 1.1 1.10 2.0; do
+  for version in "1.$((${own_version#*.} + 1))" 1.10 2.0; do
     ask "UPDATE dozor_store SET oldest_version = '$version'"
     before="$(everything)"
     host 1

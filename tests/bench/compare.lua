@@ -33,6 +33,7 @@ local function read_options()
   if options.against and not shell.try { options.against, "--version" } then
     fail(("--against takes a dozor program, but %s cannot be run"):format(options.against))
   end
+  options.against = options.against and (dozor.uv.fs_realpath(options.against) or options.against)
   if options.publish and options.against then fail "--publish cannot be combined with --against" end
   return options
 end
@@ -163,5 +164,9 @@ local function main(options)
 end
 
 local options = read_options()
+
+-- In the repository's root, an older build would load this tree's folder behaviors/ instead of its own built-in behaviours.
+assert(dozor.uv.chdir(arg[0]:match "^(.*)/"))
+
 if options.render then report.render() end
 dozor.shutdown(options.render and 0 or main(options))

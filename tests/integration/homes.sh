@@ -138,9 +138,9 @@ where_pins_a_child_if_it_matches_only_one_listed_node() {
 }
 
 where_that_also_matches_a_node_that_is_down_pins_nothing() {
-  new_cluster ''
+  new_cluster '{ id = "probe", behavior = "cache", node_selector = { node = "b" } }'
   launch b b && launch a a --expect-nodes 2
-  wait_until prints top tree top || fail "the root does not start"
+  wait_until prints "running on b" tree top || fail "b does not accept children"
   echo 'dozor.supervisor.start_child("top", { id = "x", behavior = "sum", node_selector = { where = { role = "back" } } })' |
     run 1 "$dozor" shell --node a
   expect b "without its saved state"

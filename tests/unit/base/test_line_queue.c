@@ -91,9 +91,11 @@ static void first_line_after_a_stall_reports_the_number_dropped(void **state)
     size_t sent = 3 * LINE_QUEUE_BYTES / sizeof line;
     for (size_t i = 0; i < sent; i++)
         log_info(&log, line, NULL);
-    /* Resume reading until there is room for another line. */
+
+    /* Resume reading until the report arrives. It follows the pipe's contents, the batch that is being
+     * written and the waiting lines, which together can exceed twice LINE_QUEUE_BYTES. */
     size_t got = 0, dropped = 0;
-    while (got < 2 * LINE_QUEUE_BYTES && !dropped) {
+    while (got < 3 * LINE_QUEUE_BYTES && !dropped) {
         ssize_t n = read(ends[0], text + got, 65536);
         assert_true(n > 0);
         got += (size_t)n;

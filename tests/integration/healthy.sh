@@ -98,11 +98,22 @@ LUA
 
 count_orders() { grep -cx paid "$work/customers.log"; }
 
+# The fake APIs fail one request in ten, and a slow request keeps them down for 3 s while their node restarts. Among
+# thousands of orders, one may then fail five times in a row, which is rightly reported as workflows_stuck. Here, they
+# fail only the first request that they see for a key, and are never slow.
+limit_bad_luck() {
+  local key='request.headers["idempotency-key"]'
+  sed -i -e 's/^local M = {}$/local M, is_seen = {}, {}/' \
+    -e "s/local luck = math.random(100)/local luck = is_seen[$key] and 50 or math.random(13, 105); is_seen[$key] = true/" fakes.lua
+  [ "$(grep -c is_seen fakes.lua)" = 2 ] || fail "fakes.lua has changed"
+}
+
 the_ticket_shop_stays_healthy() {
   copy_example tickets
   DOZOR_PORT_BASE="$(free_port 7)"
   export DOZOR_PORT_BASE SERVICES_URL="http://127.0.0.1:$((DOZOR_PORT_BASE + 6))"
   sed -i 's/seats = 800/seats = 1e6/' demo.lua
+  limit_bad_luck
   for node in shop-1 shop-2 shop-3; do start_node "$node"; done
   wait_until says shop-1 "The shop is open" && wait_until is_complete || fail "the shop does not start"
   start customers env XDG_RUNTIME_DIR="$(mktemp -d -p "$work")" "$dozor" run "$work/customers.lua"

@@ -175,6 +175,30 @@ root_without_the_database_does_not_take_the_child_of_a_lost_node() {
   await_answer top/x "500 on c"
 }
 
+shared_supervisor_does_not_make_the_file_the_home_of_an_ordinary_root() {
+  new_cluster 'sum("x", "last")'
+  sed -i "s/ supervisors = / shared_supervisors = { { name = 'idle', child_template = { behavior = 'sum' } } },&/" a/cluster.lua
+  sed -i 's/node("b", 1), //' {a,c}/cluster.lua
+  launch c c --store "$POSTGRES" --store-prefix mixed && launch a a
+  wait_until prints "running on c" tree top || fail "x does not start on c"
+  crash c
+  await_pending
+  expect a "does not use the store of c@"
+}
+
+shared_tree_that_is_added_beside_a_database_uses_the_file() {
+  new_cluster '{ id = "probe", behavior = "cache", node_selector = { node = "c" } }'
+  sed -i 's/node("b", 1), //' {a,c}/cluster.lua
+  launch c c --store "$POSTGRES" --store-prefix added && launch a a --store dozor-state
+  wait_until prints "running on c" tree top || fail "c does not accept children"
+  echo 'dozor.supervisor.start_child("top", { id = "x", behavior = "sum", node_selector = { node = "a" } })' |
+    run 0 "$dozor" shell --node a
+
+  local tree='{ name = "tree", strategy = "rest_for_one", children = { { id = "y", behavior = "sum", node_selector = "round_robin" } } }'
+  echo "dozor.supervisor.start_shared $tree" | run 0 "$dozor" shell --node a
+  add tree/y 5 a
+}
+
 saved_child_stays_in_its_file_when_a_peer_gets_a_database() {
   new_cluster 'sum("x", "last")'
   for node in c b a; do launch "$node" a; done
@@ -351,6 +375,8 @@ run_tests \
   where_that_also_matches_a_node_that_is_down_pins_nothing \
   child_stays_on_the_only_file_that_has_its_record \
   root_without_the_database_does_not_take_the_child_of_a_lost_node \
+  shared_supervisor_does_not_make_the_file_the_home_of_an_ordinary_root \
+  shared_tree_that_is_added_beside_a_database_uses_the_file \
   saved_child_stays_in_its_file_when_a_peer_gets_a_database \
   file_that_was_moved_to_the_database_is_not_used_again \
   root_that_has_started_alone_without_the_database_is_reported \

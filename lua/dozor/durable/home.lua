@@ -13,6 +13,7 @@ local expected_nodes = require "dozor.routing.expected_nodes"
 local home_process = require "dozor.routing.home_process"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
+local outsiders = require "dozor.cluster.outsiders"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local core_request = require "dozor.runtime.request"
@@ -118,25 +119,32 @@ local function open_file()
   return reply and reply.id or error(err, 0)
 end
 
-local function send_question(root_node)
-  if root_node == core.node() then return home_process.ask(root_node, { node = root_node }) end
-  return home_process.ask(root_node, { node = core.node(), store_id = open_file() })
+local function send_question(root_node, root)
+  local store_id = root_node ~= core.node() and open_file() or nil
+  return home_process.ask(root_node, { node = core.node(), store_id = store_id, root = root })
 end
 
 --- Returns what the root's node says about this node's file. A failure is not the child's, so this node then
 --- declines the start, and no restart is counted.
+---@param path? string a child's path; without it, the reply applies to all ordinary roots of that node
 ---@return dozor.routing.HomeReply
-local function ask_root(root_node)
-  local ok, result = pcall(send_question, root_node)
+local function ask_root(root_node, path)
+  local ok, result = pcall(send_question, root_node, path and paths.unescape(paths.root_of(path)))
   if not ok then error(util.merge({ declined = true }, errors.as_table(result)), 0) end
   return result
 end
 
---- Like `ask_root`, but asks each run of that node only once, so that later starts do not depend on it.
-local function ask_root_once(root_node)
+--- Like `ask_root`, but asks each run of that node only once, so that later starts do not depend on it. Only
+--- if the file is not the home of the ordinary roots, and the child may be in a shared tree, it asks again.
+local function ask_root_once(root_node, path)
   local incarnation = (cluster.node(root_node) or {}).incarnation or 0
   local setting = ("home %s %.0f"):format(root_node, incarnation)
-  return runtime_settings.fixed(setting, function() return ask_root(root_node) end)
+  local reply = runtime_settings.fixed(setting, function() return ask_root(root_node) end)
+  if reply.is_home then return reply end
+
+  -- The root's node may have had no shared supervisor yet when it gave the first reply.
+  local may_be_shared = reply.depends_on_root or outsiders.shares_local_file()
+  return may_be_shared and ask_root(root_node, path) or reply
 end
 
 local function has_record_here(key) return store.may_exist() and (store.call("read", key) or {}).value end
@@ -170,19 +178,19 @@ local SAVED_TWICE = {
 ---
 --- A refusal is logged here, because the supervisor reports nothing if another node takes the child.
 ---@return string? refusal
-local function pin_by_record(step, root_node)
+local function pin_by_record(step, root_node, first_reply)
   local fields = { child = step.path, code = "invalid_spec" }
 
   if not has_record_here(step.path) then
     local text = "the child could start on %s without its saved state, because that node does not use %s; %s"
-    local refusal = text:format(core.node(), describe_home(ask_root_once(root_node)), WAYS_OUT)
+    local refusal = text:format(core.node(), describe_home(first_reply), WAYS_OUT)
     if not has_warned then log.warn(refusal, fields) end -- once, because it applies to any number of children
     has_warned = true
     return refusal
   end
 
   -- The first reply may be out of date: the home may have been created since, or have other nodes.
-  local reply = ask_root(root_node)
+  local reply = ask_root(root_node, step.path)
   if reply.is_home then return nil end
 
   local home, record = describe_home(reply), record_at_home(reply.home_nodes, step.path)
@@ -218,7 +226,7 @@ function M.admit(path)
   end
 
   local root_node = root_node_of(step)
-  local has_reply, reply = pcall(ask_root_once, root_node) ---@type boolean, any
+  local has_reply, reply = pcall(ask_root_once, root_node, path) ---@type boolean, any
   if not has_reply then -- a child that can be pinned is safe whatever the reply would have been
     if pin_by_selector(step, root_node) then return nil end
     error(reply, 0)
@@ -229,7 +237,7 @@ function M.admit(path)
     return nil
   end
 
-  if not pin_by_selector(step, root_node) then return pin_by_record(step, root_node) end
+  if not pin_by_selector(step, root_node) then return pin_by_record(step, root_node, reply) end
 
   -- The child will ask for a lease. The coordinator must refuse it even if the root's node is lost before the
   -- two coordinators have met, or that node would get no lease when it returns.

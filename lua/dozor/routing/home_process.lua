@@ -17,6 +17,7 @@ local log = require "dozor.log"
 local outsiders = require "dozor.cluster.outsiders"
 local process = require "dozor.process"
 local runtime_settings = require "dozor.runtime.settings"
+local shared_supervisor = require "dozor.routing.shared_supervisor"
 local spawn = require "dozor.runtime.spawn"
 local tasks = require "dozor.runtime.tasks"
 local store = require "dozor.store.client"
@@ -31,11 +32,13 @@ local PATIENCE_MS = 1000 -- how long a reply may wait for a frozen peer, or for 
 ---@class dozor.routing.HomeQuestion
 ---@field node string a node that has opened the SQLite file of `dozor up`
 ---@field store_id? string that file's id; absent if the node asks itself
+---@field root? string the name of a root; if absent, the reply applies to all ordinary roots of the node
 
 ---@class dozor.routing.HomeReply
 ---@field is_home boolean
 ---@field home_nodes? string[] otherwise, the nodes that can read the home's records; absent if it has none
 ---@field leased_store? string otherwise, the home's id if the root's node holds a lease there
+---@field depends_on_root? boolean otherwise, true if the file may still be the home of a shared tree
 
 --- The nodes that used PostgreSQL when they last connected.
 local postgres_peers = {} ---@type table<string, "connected"|"lost">
@@ -121,16 +124,23 @@ local function uses_own_file(node)
   return is_user
 end
 
---- Decides whether the asking node's file is the home. Creates no file.
+--- Whether the question is about a shared tree. Its home is the file on which it holds its claim, even if the
+--- tree has just moved here, and none of its children has asked this node yet.
+---@param question dozor.routing.HomeQuestion
+local function is_about_shared_tree(question)
+  return question.root ~= nil
+    and outsiders.shares_local_file()
+    and shared_supervisor.find(question.root) ~= nil
+end
+
+local function is_home_on_postgres() return next(postgres_peers) ~= nil and not next(nodes_at_home) end
+
+--- Decides whether the asking node's file is this node's. Creates no file.
 ---@param question dozor.routing.HomeQuestion
 ---@return boolean is_home
 ---@return string[]? home_nodes
 local function compare(question)
   if location.url() then return false, { core.node() } end
-
-  -- A shared tree that has moved here has used the file, although none of its children has asked this node.
-  local is_file_in_use = next(nodes_at_home) or outsiders.shares_local_file()
-  if next(postgres_peers) and not is_file_in_use then return false, util.sorted_keys(postgres_peers) end
 
   -- A node of `dozor run` shares its file with no other node. Its children may still run on servers that
   -- share one, so the first file that it is asked about becomes the home.
@@ -145,6 +155,12 @@ end
 
 ---@return dozor.routing.HomeReply
 local function answer(question)
+  if is_home_on_postgres() then
+    if is_about_shared_tree(question) and compare(question) then return { is_home = true } end
+    local home_nodes = util.sorted_keys(postgres_peers)
+    return { is_home = false, home_nodes = home_nodes, depends_on_root = outsiders.shares_local_file() }
+  end
+
   local is_home, home_nodes = compare(question)
   if is_home then
     nodes_at_home[question.node] = true

@@ -272,7 +272,8 @@ function M.start_shared(given, spec_name, configured)
   local supervisor = core.result()
   M.warn_of_idle_timeout(spec)
 
-  local start_deadline, waits_until = (configured or {}).start_deadline, (configured or {}).waits_until
+  local limits = configured or {}
+  local start_deadline, waits_until = limits.start_deadline, limits.waits_until
   local registration = M.registration_of(spec)
   registration.supervisor = supervisor
   registration.has_shared_store = store.shared()

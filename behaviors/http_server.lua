@@ -6,7 +6,8 @@
 ---   args = {},                         arguments for the behaviour's init, followed by this extra argument:
 ---                                      { peer = "10.0.0.7:40112", pid = connection }
 ---   tls = { cert = "fullchain.pem",    experimental: serves only TLS, and adds `tls` to the extra argument;
----           key = "privkey.pem" },     with client_ca = "devices.pem", each client needs a certificate
+---           key = "privkey.pem" },     with client_ca = "devices.pem", each client needs a certificate;
+---                                      sni = { { cert =, key = }, ... } lists certificates for other names
 ---   max_message_bytes = 2^20,          the maximum size of a request's body
 ---   idle_timeout_ms = 60000,           the maximum time between requests, and the time to wait for a
 ---                                      response after the client has closed its side

@@ -6,7 +6,8 @@
 ---   args = {},                         arguments for the behaviour's init, followed by this extra argument:
 ---                                      { peer = "10.0.0.7:40112", pid = connection }
 ---   tls = { cert = "fullchain.pem",    experimental: serves only TLS, and adds `tls` to the extra argument;
----           key = "privkey.pem" },     with client_ca = "devices.pem", each client needs a certificate
+---           key = "privkey.pem" },     with client_ca = "devices.pem", each client needs a certificate;
+---                                      sni = { { cert =, key = }, ... } lists certificates for other names
 ---   framing = "lines",                 how the input is split into messages; see below
 ---   max_connections = 10000,           further clients wait until a connection closes
 ---   max_message_bytes = 2^20,          a longer message closes its connection

@@ -55,7 +55,7 @@ enum peers { PEERS_NODES, PEERS_CLIENTS };
 
 struct tls_context {
     enum peers peers;
-    SSL_CTX *ctx;
+    SSL_CTX *ctx; /* NULL only for a context of tls_context_new_sni whose files have never been usable */
     BIO_METHOD *io;
     struct secret_keys own, accepted;
     struct file files[FILES];
@@ -74,6 +74,7 @@ struct tls {
     uint8_t hint[HINT_BYTES];
     unsigned key_updates; /* received since the last tls_input; counted only for a server's clients */
     const char *abuse;    /* how a server's client has exceeded a limit, or NULL */
+    tls_chooser *choose;
     bool is_established;
     char reason[160];
 };
@@ -595,6 +596,16 @@ static int read_files(struct tls_context *c, char *why, size_t why_len)
     return 0;
 }
 
+static void log_failure(const struct tls_context *c)
+{
+    if (c->ctx)
+        log_warn(c->log, "cannot use the new certificates; keeping the previous ones", "reason", c->failure,
+                 NULL);
+    else
+        log_fields(c->log, LOG_ERROR, "cannot use a certificate of tls.sni; serving without it", "reason",
+                   c->failure, NULL);
+}
+
 /* Reloads the files if they have changed. Returns true if they have changed, even if reloading failed. */
 static bool refresh(struct tls_context *c)
 {
@@ -607,14 +618,14 @@ static bool refresh(struct tls_context *c)
         c->failure[0] = '\0';
         log_info(c->log, "certificates changed on disk and were reloaded", "file", c->files[CERT].path, NULL);
     } else if (has_changed || !c->is_reload_pending) {
-        log_warn(c->log, "cannot use the new certificates; keeping the previous ones", "reason", c->failure,
-                 NULL);
+        log_failure(c);
     }
     return true;
 }
 
-static int context_new_files(struct tls_context **out, enum peers peers, const struct tls_files *files,
-                             const struct log *log, char *why, size_t why_len)
+/* Creates a context that has not read its files yet. */
+static int context_new_paths(struct tls_context **out, enum peers peers, const struct tls_files *files,
+                             const struct log *log)
 {
     const char *const paths[FILES] = {[CERT] = files->cert, [KEY] = files->key, [CA] = files->ca};
     struct tls_context *c = NULL;
@@ -623,14 +634,24 @@ static int context_new_files(struct tls_context **out, enum peers peers, const s
         if (paths[i] && !(c->files[i].path = mem_strndup(paths[i], strlen(paths[i]))))
             err = ERR_NOMEM;
 
-    if (!err) {
-        c->peers = peers;
-        c->log = log;
-        /* This records the current state of the files, for later comparisons. */
-        (void)files_changed(c);
-        err = read_files(c, why, why_len);
+    if (err) {
+        tls_context_delete(c);
+        return err;
     }
 
+    c->peers = peers;
+    c->log = log;
+    (void)files_changed(c); /* records the current state of the files, for later comparisons */
+    *out = c;
+    return 0;
+}
+
+static int context_new_files(struct tls_context **out, enum peers peers, const struct tls_files *files,
+                             const struct log *log, char *why, size_t why_len)
+{
+    struct tls_context *c = NULL;
+    int err = context_new_paths(&c, peers, files, log);
+    err = err ? err : read_files(c, why, why_len);
     if (err) {
         tls_context_delete(c);
         return err;
@@ -651,6 +672,41 @@ int tls_context_new_server(struct tls_context **out, const struct tls_files *fil
                            char *why, size_t why_len)
 {
     return context_new_files(out, PEERS_CLIENTS, files, log, why, why_len);
+}
+
+int tls_context_new_sni(struct tls_context **out, const char *cert, const char *key, const struct log *log)
+{
+    struct tls_context *c = NULL;
+    int err = context_new_paths(&c, PEERS_CLIENTS, &(struct tls_files){.cert = cert, .key = key}, log);
+    err = err ? err : read_files(c, c->failure, sizeof(c->failure));
+    if (err == ERR_CONFIG) {
+        log_failure(c);
+    } else if (err) {
+        tls_context_delete(c);
+        return err;
+    }
+
+    *out = c;
+    return 0;
+}
+
+/* Only the session's certificate and key change. It keeps the server's own context, so no name can select
+ * other rules for the certificates of clients. */
+int tls_context_offer(struct tls_context *c, struct tls *t)
+{
+    (void)refresh(c);
+    const char *name = SSL_get_servername(t->ssl, TLSEXT_NAMETYPE_host_name);
+    X509 *cert = c->ctx ? SSL_CTX_get0_certificate(c->ctx) : NULL;
+    if (!cert || X509_check_host(cert, name, 0, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS, NULL) != 1)
+        return 0;
+
+    /* OpenSSL keeps one certificate for each type of key, and might otherwise prefer the default one. */
+    SSL_certs_clear(t->ssl);
+
+    STACK_OF(X509) *chain = NULL;
+    SSL_CTX_get0_chain_certs(c->ctx, &chain);
+    EVP_PKEY *key = SSL_CTX_get0_privatekey(c->ctx);
+    return SSL_use_cert_and_key(t->ssl, cert, key, chain, 1) == 1 ? 1 : ERR_NOMEM;
 }
 
 void tls_context_check(struct tls_context *c)
@@ -732,6 +788,23 @@ int tls_new(struct tls **out, struct tls_context *c, bool server, struct buf *wi
 
     *out = t;
     return 0;
+}
+
+/* A name that begins with a dot is ignored, because X509_check_host would match it with every subdomain. A
+ * client could then fetch certificates whose names it does not know. */
+static int choose_certificate(SSL *ssl, void *ctx)
+{
+    struct tls *t = tls_of(ssl);
+    const char *name = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
+    if (!name || name[0] == '.')
+        return 1;
+    return t->choose(ctx, t) >= 0;
+}
+
+void tls_set_chooser(struct tls *t, tls_chooser *choose, void *ctx)
+{
+    t->choose = choose;
+    SSL_set_cert_cb(t->ssl, choose_certificate, ctx);
 }
 
 void tls_delete(struct tls *t)

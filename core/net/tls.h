@@ -45,6 +45,12 @@ int tls_context_new_files(struct tls_context **out, const struct tls_files *file
  * with ECDHE and AEAD only. If `ca` is NULL, clients are not asked for a certificate. */
 int tls_context_new_server(struct tls_context **out, const struct tls_files *files, const struct log *log,
                            char *why, size_t why_len);
+/* Like tls_context_new_server, for a further certificate that only tls_context_offer uses. Unusable files are
+ * no error: the reason is logged, and the context has no certificate until the files have been corrected. */
+int tls_context_new_sni(struct tls_context **out, const char *cert, const char *key, const struct log *log);
+/* Reloads changed files. If the certificate is valid for the name that the client of `t` has asked for, gives
+ * it to that session, and returns 1. Returns 0 if it is not, or ERR_NOMEM. Call it from a tls_chooser. */
+int tls_context_offer(struct tls_context *c, struct tls *t);
 void tls_context_delete(struct tls_context *c);
 /* Reloads changed files now, and warns about certificates that expire soon. Call this once a day. */
 void tls_context_check(struct tls_context *c);
@@ -68,6 +74,10 @@ void tls_build_chain(struct build *b, const struct tls_certificate *chain, uint3
 /* Bytes for the peer are appended to `wire`, which the caller owns and which must outlive the struct tls. */
 int tls_new(struct tls **out, struct tls_context *c, bool server, struct buf *wire);
 void tls_delete(struct tls *t);
+/* May replace the certificate of a server's session. An error code fails the handshake. */
+typedef int tls_chooser(void *ctx, struct tls *t);
+/* Makes tls_handshake call `choose` if the client asks for a name (SNI, RFC 6066). */
+void tls_set_chooser(struct tls *t, tls_chooser *choose, void *ctx);
 /* Supplies bytes received from the peer. Subsequent calls to tls_handshake and tls_read consume the bytes.
  * `data` must stay valid for as long as those calls return 1. */
 void tls_input(struct tls *t, const void *data, size_t len);

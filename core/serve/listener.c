@@ -554,6 +554,18 @@ static void refuse(struct thread *t, struct slot *slot, struct msg *spawn, const
     process_refuse_with(t, slot, spawn, code, text);
 }
 
+static int add_sni_certificates(struct tls_server *server, struct str paths, const struct log *log)
+{
+    int err = OK;
+    for (size_t at = 0; at < paths.len && !err;) {
+        const char *cert = paths.s + at;
+        const char *key = cert + strlen(cert) + 1;
+        at += strlen(cert) + 1 + strlen(key) + 1;
+        err = tls_server_add_sni(server, cert, key, log);
+    }
+    return err;
+}
+
 /* Sets o->tls to the state of an earlier server with the same address and files, or else to a new one. */
 static int find_or_load_tls(struct listeners *all, struct thread *t, struct serve_options *o, char *why,
                             size_t why_len)
@@ -562,8 +574,9 @@ static int find_or_load_tls(struct listeners *all, struct thread *t, struct serv
     const struct tls_files *files = &o->tls_files;
     uint32_t workers = o->thread ? 1 : sched->options.workers;
     struct buf key = {0};
-    int err = buf_printf(&key, "%.*s %u %u\n%s\n%s\n%s", (int)o->host.len, o->host.s, o->port, workers,
+    int err = buf_printf(&key, "%.*s %u %u\n%s\n%s\n%s\n", (int)o->host.len, o->host.s, o->port, workers,
                          files->cert, files->key, files->ca ? files->ca : "");
+    err = err ? err : buf_append(&key, o->tls_sni.s, o->tls_sni.len);
     if (err)
         goto out;
 
@@ -575,6 +588,7 @@ static int find_or_load_tls(struct listeners *all, struct thread *t, struct serv
 
     struct tls_server *loaded = NULL;
     err = tls_server_new(&loaded, files, workers, t->rt->log, why, why_len);
+    err = err ? err : add_sni_certificates(loaded, o->tls_sni, t->rt->log);
     err = err ? err : smap_put(&all->tls, (const char *)key.data, key.len, loaded);
     if (err)
         tls_server_delete(loaded);

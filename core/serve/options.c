@@ -72,6 +72,17 @@ static int read_tls_files(const uint8_t *map, size_t len, struct tls_files *file
     return !files->cert == !files->key ? 0 : ERR_FORMAT;
 }
 
+static int read_tls_sni(const uint8_t *map, size_t len, struct str *paths)
+{
+    if (!read_find_string(map, len, "tls_sni", &paths->s, &paths->len) || paths->len == 0)
+        return 0;
+
+    size_t count = 0;
+    for (size_t i = 0; i < paths->len; i++)
+        count += paths->s[i] == '\0';
+    return count % 2 == 0 && paths->s[paths->len - 1] == '\0' ? 0 : ERR_FORMAT;
+}
+
 int serve_options_new(struct serve_options **out, const uint8_t *args, size_t len)
 {
     struct read r, value;
@@ -92,6 +103,7 @@ int serve_options_new(struct serve_options **out, const uint8_t *args, size_t le
     int err = read_framing(map, len, &o->framing);
     err = err ? err : read_numbers(map, len, o);
     err = err ? err : read_tls_files(map, len, &o->tls_files);
+    err = err ? err : read_tls_sni(map, len, &o->tls_sni);
     if (!err && (!read_find_string(map, len, "host", &o->host.s, &o->host.len) ||
                  !read_find_string(map, len, "behavior", &o->behavior.s, &o->behavior.len) ||
                  !read_find(map, len, "args", &value) || read_skip(&value, &o->args, &o->args_len)))

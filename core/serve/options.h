@@ -73,6 +73,7 @@ struct serve_options {
     uint64_t write_timeout_ms;       /* time allowed for a client to read some pending output */
     struct chunk_table chunks;       /* the output that the send queues share */
     struct tls_files tls_files;      /* `cert` is NULL without TLS */
+    struct str tls_sni;              /* further paths, `cert` and `key` by turns, each ended by a zero byte */
     struct tls_server *tls;          /* NULL without TLS; owned by struct listeners */
     uint8_t bytes[];
 };

@@ -27,7 +27,9 @@ struct queue {
 
 struct tls_server {
     pthread_mutex_t lock;
-    struct tls_context *context; /* guarded by `lock` */
+    struct tls_context *context; /* the default certificate; guarded by `lock` */
+    struct tls_context **sni;    /* the further certificates; each is guarded by `lock` */
+    uint32_t sni_count;
     uint32_t places_per_worker;
     struct queue queues[THREADS_MAX]; /* by the worker's index */
 };
@@ -49,23 +51,53 @@ int tls_server_new(struct tls_server **out, const struct tls_files *files, uint3
     return OK;
 }
 
+int tls_server_add_sni(struct tls_server *s, const char *cert, const char *key, const struct log *log)
+{
+    struct tls_context **sni = mem_realloc(s->sni, (s->sni_count + 1) * sizeof *sni);
+    if (!sni)
+        return ERR_NOMEM;
+    s->sni = sni;
+
+    int err = tls_context_new_sni(&sni[s->sni_count], cert, key, log);
+    if (!err)
+        s->sni_count++;
+    return err;
+}
+
 void tls_server_delete(struct tls_server *s)
 {
     if (!s)
         return;
 
+    for (uint32_t i = 0; i < s->sni_count; i++)
+        tls_context_delete(s->sni[i]);
+    mem_free(s->sni);
     tls_context_delete(s->context);
     pthread_mutex_destroy(&s->lock);
     mem_free(s);
 }
 
-/* --- the certificate --- */
+/* --- the certificates --- */
+
+static int choose_by_name(void *ctx, struct tls *t)
+{
+    struct tls_server *s = ctx;
+    int result = 0;
+    pthread_mutex_lock(&s->lock);
+    for (uint32_t i = 0; i < s->sni_count && result == 0; i++)
+        result = tls_context_offer(s->sni[i], t);
+    pthread_mutex_unlock(&s->lock);
+    return result;
+}
 
 int tls_server_accept(struct tls_server *s, struct buf *wire, struct tls **out)
 {
     pthread_mutex_lock(&s->lock);
     int err = tls_new(out, s->context, true, wire);
     pthread_mutex_unlock(&s->lock);
+
+    if (!err && s->sni_count > 0)
+        tls_set_chooser(*out, choose_by_name, s);
     return err;
 }
 
@@ -73,6 +105,8 @@ void tls_server_check(struct tls_server *s)
 {
     pthread_mutex_lock(&s->lock);
     tls_context_check(s->context);
+    for (uint32_t i = 0; i < s->sni_count; i++)
+        tls_context_check(s->sni[i]);
     pthread_mutex_unlock(&s->lock);
 }
 
@@ -86,13 +120,25 @@ int tls_server_get_failure(struct tls_server *s, char *why, size_t why_len)
     return failure ? ERR_CONFIG : OK;
 }
 
-void tls_server_build_chain(struct tls_server *s, struct build *b)
+static int append_chain(struct buf *all, struct tls_context *c)
 {
     const struct tls_certificate *chain;
+    uint32_t count = tls_context_chain(c, &chain);
+    return buf_append(all, chain, count * sizeof *chain);
+}
+
+void tls_server_build_chain(struct tls_server *s, struct build *b)
+{
+    struct buf all = {0};
     pthread_mutex_lock(&s->lock);
-    uint32_t count = tls_context_chain(s->context, &chain);
-    tls_build_chain(b, chain, count);
+    int err = append_chain(&all, s->context);
+    for (uint32_t i = 0; i < s->sni_count && !err; i++)
+        err = append_chain(&all, s->sni[i]);
     pthread_mutex_unlock(&s->lock);
+
+    tls_build_chain(b, (const void *)all.data, (uint32_t)(all.len / sizeof(struct tls_certificate)));
+    b->err = b->err ? b->err : err;
+    buf_fini(&all);
 }
 
 void tls_server_build_failure(struct tls_server *s, struct build *b)
@@ -101,6 +147,16 @@ void tls_server_build_failure(struct tls_server *s, struct build *b)
     const char *failure = tls_context_failure(s->context);
     if (failure)
         build_kstring(b, "certificate_error", failure);
+
+    uint32_t failed = 0;
+    for (uint32_t i = 0; i < s->sni_count; i++)
+        failed += tls_context_failure(s->sni[i]) != NULL;
+
+    build_key(b, "sni_errors");
+    build_array(b, failed);
+    for (uint32_t i = 0; i < s->sni_count; i++)
+        if (tls_context_failure(s->sni[i]))
+            build_cstring(b, tls_context_failure(s->sni[i]));
     pthread_mutex_unlock(&s->lock);
 }
 

@@ -1,6 +1,6 @@
-/* tls_server.h - what the TLS connections of one server share: the certificate, and the limit on unfinished
+/* tls_server.h - what the TLS connections of one server share: the certificates, and the limit on unfinished
  * handshakes.
- * Owns:    the TLS context. Each connection owns its struct handshake.
+ * Owns:    the TLS contexts. Each connection owns its struct handshake.
  * Threads: any. The functions that take a struct handshake run on the worker of its connection.
  * Fails:   ERR_CONFIG if a file is unusable, ERR_NOMEM.
  *
@@ -50,6 +50,9 @@ struct handshake {
  * and the reason for ERR_CONFIG. */
 int tls_server_new(struct tls_server **out, const struct tls_files *files, uint32_t workers,
                    const struct log *log, char *why, size_t why_len);
+/* Adds a certificate for the clients that ask for one of its names. Among these certificates, the first that
+ * matches is used. Unusable files are only logged and reported. Call it before any session exists. */
+int tls_server_add_sni(struct tls_server *s, const char *cert, const char *key, const struct log *log);
 /* All sessions must have been deleted, except those of a lost worker. Accepts NULL. */
 void tls_server_delete(struct tls_server *s);
 
@@ -57,11 +60,12 @@ void tls_server_delete(struct tls_server *s);
 int tls_server_accept(struct tls_server *s, struct buf *wire, struct tls **out);
 /* Like tls_context_check. */
 void tls_server_check(struct tls_server *s);
-/* Returns ERR_CONFIG, with the reason in `why`, if the last reload of the files has failed. */
+/* Returns ERR_CONFIG, with the reason in `why`, if the last reload of the default files has failed. */
 int tls_server_get_failure(struct tls_server *s, char *why, size_t why_len);
-/* Builds the server's chain like tls_build_chain. */
+/* Builds the chains of all certificates as one list, like tls_build_chain. */
 void tls_server_build_chain(struct tls_server *s, struct build *b);
-/* Adds the field `certificate_error` to an open map, if the last reload of the files has failed. */
+/* Adds fields to an open map: `certificate_error` if the last reload of the default files has failed, and
+ * `sni_errors`, a list with the reason for each further certificate whose files are unusable. */
 void tls_server_build_failure(struct tls_server *s, struct build *b);
 
 /* Asks for a place, unless the handshake has done so already. Returns true if it has been admitted. */

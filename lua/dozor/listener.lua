@@ -28,8 +28,6 @@ local LIMITS = {
 local KNOWN = { "host", "port", "framing", "behavior", "args", "tls", "trust_trace_context" }
 util.append(KNOWN, util.sorted_keys(LIMITS))
 
-local TLS_FILES = { "cert", "key", "client_ca" }
-
 local MAXIMUMS = {
   max_message_bytes = 15 * 2 ^ 20, -- a message between processes may have 16 MiB
   max_input_total_bytes = 2 ^ 50,
@@ -72,17 +70,41 @@ local function check_args(args)
 end
 
 --- No error quotes a value, which may be a private key instead of its path.
-local function check_tls(tls)
-  if type(tls) ~= "table" then check.fail_secret("tls", "a table with cert and key", tls) end
-  check.options("tls", tls, TLS_FILES)
+local function check_path(field, path)
+  local is_path = type(path) == "string" and path:find "^%C+$" and not path:find "%-%-%-%-%-BEGIN"
+  if not is_path then check.fail_secret(field, "the path of a PEM file", path) end
+end
 
-  for _, name in ipairs(TLS_FILES) do
-    local path = tls[name]
-    if path ~= nil or name ~= "client_ca" then
-      local is_path = type(path) == "string" and path:find "^%C+$" and not path:find "%-%-%-%-%-BEGIN"
-      if not is_path then check.fail_secret("tls." .. name, "the path of a PEM file", path) end
-    end
+local function check_pair(field, pair, known)
+  if type(pair) ~= "table" then check.fail_secret(field, "a table with cert and key", pair) end
+  check.options(field, pair, known)
+  check_path(field .. ".cert", pair.cert)
+  check_path(field .. ".key", pair.key)
+end
+
+local function check_tls(tls)
+  check_pair("tls", tls, { "cert", "key", "client_ca", "sni" })
+  if tls.client_ca ~= nil then check_path("tls.client_ca", tls.client_ca) end
+  if tls.sni == nil then return end
+
+  local expected = "a list of tables with cert and key"
+  if type(tls.sni) ~= "table" then check.fail_secret("tls.sni", expected, tls.sni) end
+  check.list("tls.sni", tls.sni, expected)
+  for i, pair in ipairs(tls.sni) do
+    check_pair(("tls.sni[%d]"):format(i), pair, { "cert", "key" })
   end
+end
+
+--- Adds the absolute paths of `o.tls` to the options, as the C strings that core/serve/options.c reads.
+local function add_tls_paths(o)
+  local function c_path(path) return path and project_path.resolve(path) .. "\0" end
+  o.tls_cert, o.tls_key, o.tls_client_ca = c_path(o.tls.cert), c_path(o.tls.key), c_path(o.tls.client_ca)
+
+  local pairs_of_paths = {}
+  for i, pair in ipairs(o.tls.sni or {}) do
+    pairs_of_paths[i] = c_path(pair.cert) .. c_path(pair.key)
+  end
+  o.tls_sni = table.concat(pairs_of_paths)
 end
 
 --- The listener of a simulated host. The simulator has no sockets, so no client ever connects.
@@ -134,10 +156,7 @@ function M.check(options, defaults) complete(options, defaults) end
 ---@return dozor.Pid
 function M.start(options, defaults)
   local o = complete(options, defaults)
-  for _, name in ipairs(TLS_FILES) do
-    local path = o.tls and o.tls[name]
-    o["tls_" .. name] = path and project_path.resolve(path) .. "\0" -- a C string
-  end
+  if o.tls then add_tls_paths(o) end
 
   local thread = thread_of(o.behavior)
   o.thread = defaults and defaults.thread or thread

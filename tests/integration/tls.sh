@@ -10,9 +10,10 @@ mkdir "$pki"
 
 # issue NAME ISSUER DAYS [EXTENSION]: creates NAME.pem and NAME.key. A certificate is its own issuer if the names are equal.
 issue() {
-  local signer=()
+  local signer=() key=(ec -pkeyopt ec_paramgen_curve:P-256)
+  [ -z "${KEY_TYPE:-}" ] || key=("$KEY_TYPE")
   [ "$1" = "$2" ] || signer=(-CA "$pki/$2.pem" -CAkey "$pki/$2.key")
-  openssl req -config /dev/null -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj "/CN=$1" -days "$3" "${signer[@]}" \
+  openssl req -config /dev/null -x509 -newkey "${key[@]}" -noenc -subj "/CN=$1" -days "$3" "${signer[@]}" \
     -addext "${4:-subjectAltName=DNS:localhost}" -keyout "$pki/$1.key" -out "$pki/$1.pem" 2>"$work/openssl.log" || fail "cannot issue $1"
 }
 for authority in root devices strangers; do issue $authority $authority 365 basicConstraints=CA:true; done
@@ -103,7 +104,7 @@ start_node() { # takes the arguments of write_config
 
 get() { curl -sS --max-time $((60 * time_scale)) --cacert "$pki/root.pem" "$@"; }
 s_client() { timeout $((60 * time_scale)) openssl s_client -CAfile "$pki/root.pem" -verify_return_error "$@" 2>&1; }
-served_name() { s_client -connect "127.0.0.1:$port" </dev/null | sed -nE 's/^subject=CN ?= ?//p'; }
+served_name() { s_client -connect "127.0.0.1:$port" "$@" </dev/null | sed -nE 's/^subject=CN ?= ?//p'; }
 
 # talk LINES [OPTION...]: sends the lines to the TCP server, and waits until that closes the connection.
 talk() { printf '%b' "$1" | s_client -connect "127.0.0.1:$((port + 1))" -quiet -msg "${@:2}" >"$work/out.log"; }
@@ -248,6 +249,74 @@ a_restart_does_not_keep_the_previous_authorities() {
   : >"$work/app/clients.pem"
   run 1 "$dozor" restart servers/web
   ! admits_meter || fail "a client of the removed authority gets in"
+}
+
+# issue_site NAME DNS_NAME: puts NAME.pem, with its chain, and NAME.key beside the config.
+issue_site() {
+  issue "$1" intermediate 90 "subjectAltName=DNS:$2"
+  cat "$pki/$1.pem" "$pki/intermediate.pem" >"$work/app/$1.pem"
+  cp "$pki/$1.key" "$work/app"
+}
+
+# Prints the option `sni` with the files of these names.
+sni_of() {
+  local name list=
+  for name in "$@"; do list+="{ cert = '$name.pem', key = '$name.key' }, "; done
+  echo "sni = { $list }"
+}
+
+# expect_served CERTIFICATE S_CLIENT_OPTION...
+expect_served() {
+  local served
+  served="$(served_name "${@:2}")"
+  [ "$served" = "$1" ] || fail "with ${*:2}, the certificate is '$served' instead of $1"
+}
+
+the_name_that_a_client_asks_for_chooses_the_certificate() {
+  issue_site shop shop.example.org
+  issue_site wild '*.example.org'
+  KEY_TYPE=rsa:2048 issue_site blog blog.example.net
+  start_node "$(sni_of shop wild blog)"
+
+  for version in -tls1_2 -tls1_3; do
+    expect_served shop "$version" -servername SHOP.example.org
+    expect_served wild "$version" -servername other.example.org
+    expect_served blog "$version" -servername blog.example.net
+    for name in example.org a.b.example.org .example.net localhost; do expect_served first "$version" -servername "$name"; done
+    expect_served first "$version" -noservername
+  done
+  get --resolve "blog.example.net:$port:127.0.0.1" "https://blog.example.net:$port/" >/dev/null || fail "curl refuses the certificate"
+}
+
+no_name_avoids_client_ca() {
+  issue_site shop shop.example.org
+  start_node "client_ca = '$pki/devices.pem', $(sni_of shop)"
+  get_shop() { get --resolve "shop.example.org:$port:127.0.0.1" "$@" "https://shop.example.org:$port/" 2>/dev/null; }
+
+  ! get_shop || fail "a client without a certificate gets in"
+  [[ "$(get_shop --cert "$pki/meter-7.pem" --key "$pki/meter-7.key")" == *meter-7* ]] || fail "the device is refused"
+}
+
+each_certificate_is_renewed_and_reported_by_itself() {
+  issue_site shop shop.example.org
+  issue_site blog blog.example.net
+  rm -f "$work"/app/late.*
+  start_node "$(sni_of late shop blog)"
+  expect node "app/late.pem: No such file"
+  expect_served first -servername late.example.com
+
+  : >"$work/app/shop.key"
+  expect_served shop -servername shop.example.org
+  expect_served blog -servername blog.example.net
+  run 1 "$dozor" status
+  expect out app/late.pem
+  expect out app/shop.key
+
+  issue_site late late.example.com
+  issue_site shop new.example.org
+  expect_served late -servername late.example.com
+  expect_served shop -servername new.example.org
+  run 0 "$dozor" status
 }
 
 is_closed() { ! (: <"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
@@ -420,6 +489,9 @@ run_tests \
   a_reload_keeps_the_port_open_and_is_undone_if_a_file_is_unusable \
   a_restart_during_an_incomplete_renewal_keeps_the_previous_certificate \
   a_restart_does_not_keep_the_previous_authorities \
+  the_name_that_a_client_asks_for_chooses_the_certificate \
+  no_name_avoids_client_ca \
+  each_certificate_is_renewed_and_reported_by_itself \
   a_graceful_stop_finishes_a_response_in_progress \
   a_graceful_stop_answers_all_messages_of_an_incomplete_record \
   a_stream_keeps_its_order_through_a_full_socket \

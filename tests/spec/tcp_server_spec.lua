@@ -317,6 +317,10 @@ describe("tcp_server", function()
     wrong({ port = 0, behavior = "spec_link", tls = { cert = "c.pem" } }, "tls.key")
     wrong({ port = 0, behavior = "spec_link", tls = { cert = "c.pem", key = "k.pem", ca = "ca.pem" } }, "tls")
     wrong({ port = 0, behavior = "spec_link", tls = { cert = "c.pem", key = "k.pem", client_ca = "" } }, "tls.client_ca")
+    local pair = { cert = "c.pem", key = "k.pem" }
+    for field, sni in pairs { ["tls.sni"] = pair, ["tls.sni[1]"] = { "c.pem" }, ["tls.sni[2].key"] = { pair, { cert = "c.pem" } } } do
+      wrong({ port = 0, behavior = "spec_link", tls = { cert = "c.pem", key = "k.pem", sni = sni } }, field)
+    end
     equal(raises("init_failed", dozor.spawn, "tcp_server", { { port = 0, behavior = "no_such" } }).reason.code, "behavior_not_found")
     local server, port = start { behavior = "spec_link" }
     local reason = raises("init_failed", dozor.spawn, "tcp_server", { { port = port, behavior = "spec_link" } }).reason

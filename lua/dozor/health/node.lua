@@ -232,6 +232,11 @@ local function check_servers(add, node, servers)
       local cause = form:format(server.address, server.certificate_error)
       add("certificate_unusable", node, text.line(cause, 280), "dozor logs certificate")
     end
+
+    for _, reason in ipairs(server.sni_errors or {}) do
+      local cause = ("a certificate in tls.sni of the server on %s: %s"):format(server.address, reason)
+      add("certificate_unusable", node, text.line(cause, 280), "dozor logs certificate")
+    end
   end
 end
 

@@ -42,7 +42,7 @@ dz_simulated_spec(vacancy LABELS tsan OPTIONS --workers 8 --max-turn-ms 60000 --
 dz_simulated_spec(pressure LABELS tsan OPTIONS --store memory --max-turn-ms 60000 --log-level off)
 
 # Sockets, programs and luv, which a simulation lacks.
-foreach(spec tcp_server http_server program env_file uv)
+foreach(spec tcp_server http_server program program_calls program_answers env_file uv)
   dz_spec(${spec})
 endforeach()
 

@@ -1,0 +1,184 @@
+--- program_calls_spec.lua - programs with protocol = "jsonrpc". program_answers_spec.lua has the kinds of line.
+
+local dozor = require "dozor"
+
+local program = dozor.behaviors.get "program"
+
+--- Runs `body` for each call. It has the call's `line` and `id`, and the number `n` of lines so far.
+local LOOP = [[
+answer() { echo "{\"jsonrpc\":\"2.0\",\"id\":$id,\"result\":$1}"; }
+n=0
+while read -r line; do
+  n=$((n + 1))
+  case $line in *'"id":'*) id=${line#*'"id":'}; id=${id%%%%[,\}]*}; %s;; esac
+done]]
+
+local function worker(body, options)
+  options = options or {}
+  options.command, options.protocol, options.log_level = LOOP:format(body), "jsonrpc", false
+  return options
+end
+
+local function start(options) return dozor.spawn("program", { options }, { monitor = true }) end
+
+local function down(ref) return expect_message(function(msg) return type(msg) == "table" and msg.ref == ref end).reason end
+
+--- Calls from another process, which sends { result = } or { error = } back.
+local function ask(pid, method, params)
+  local me = dozor.self()
+  dozor.spawn(function()
+    local ok, result = pcall(program.call, pid, method, params, "infinity")
+    dozor.send(me, ok and { result = result } or { error = result })
+  end)
+end
+
+local function next_with(key) return expect_message(function(msg) return type(msg) == "table" and msg[key] end)[key] end
+
+--- Returns the path of a file that does not exist yet, and a shell command that waits for it.
+local function gate()
+  local path = os.tmpname()
+  os.remove(path)
+  return path, ("until [ -e %s ]; do sleep 0.01; done; rm %s"):format(path, path)
+end
+
+local function open(path) assert(io.open(path, "w")):close() end
+
+describe("a call to a program", function()
+  it("gets its own answer, after a cast, a late answer and stray lines", function()
+    local path, wait = gate()
+    local pid, ref = start(worker(('[ $n = 2 ] && { %s; }; echo 42; echo "$line"; answer $n'):format(wait)))
+    dozor.cast(pid, { method = "count" })
+    raises("timeout", program.call, pid, "count", nil, 10)
+    open(path)
+    equal(program.call(pid, "count"), 3)
+
+    dozor.stop(pid)
+    equal(down(ref), "normal")
+  end)
+
+  it("may be answered out of order", function()
+    local pid = start(worker "if [ $n = 1 ]; then first=$id; else answer 2; id=$first; answer 1; fi")
+    ask(pid, "first")
+    ask(pid, "second")
+    equal({ next_with "result", next_with "result" }, { 2, 1 })
+    dozor.stop(pid)
+  end)
+
+  it("raises the program's error, and an unusable answer fails only its own call", function()
+    local refuse = [[echo "{\"jsonrpc\":\"2.0\",\"id\":$id,\"error\":{\"code\":-1,\"message\":\"no\",\"data\":[7]}}"]]
+    local pid = start(worker(("case $n in 1) %s;; 2) answer NaN;; *) answer $n;; esac"):format(refuse)))
+    local err = raises("error", program.call, pid, "count")
+    equal({ err.message, err.rpc_code, err.data }, { "no", -1, { 7 } })
+    contains(raises("bad_message", program.call, pid, "count").message, "cannot be decoded")
+    equal(program.call(pid, "count"), 3)
+    dozor.stop(pid)
+  end)
+
+  it("is refused if it is no request, or is not JSON", function()
+    local pid = start(worker "answer $n")
+    equal(raises("bad_argument", dozor.call, pid, "count").argument, "msg")
+    equal(raises("bad_argument", program.call, pid, "count", "tea").argument, "msg.params")
+    raises("bad_argument", program.call, pid, "count", { "\255" })
+    equal(program.call(pid, "count"), 1)
+    dozor.stop(pid)
+  end)
+
+  it("passes a line that is longer than a pipe, in both directions", function()
+    local text = ("tea "):rep(100000)
+    local pid = start { command = { "sed", "-u", 's/"method":"echo"/"was":"echo"/; s/"params"/"result"/' }, protocol = "jsonrpc" }
+    for _ = 1, 2 do equal(program.call(pid, "echo", { text }, "infinity"), { text }) end
+    dozor.stop(pid)
+  end)
+
+  it("is refused while the program has 16 MiB to read", function()
+    local pid, params = start { command = { "sleep", "1000" }, protocol = "jsonrpc" }, { ("x"):rep(2 ^ 20) }
+    for _ = 1, 17 do dozor.cast(pid, { method = "note", params = params }) end
+    raises("overloaded", program.call, pid, "count")
+    dozor.kill(pid)
+  end)
+
+  it("fails with the program's exit, whose reason does not quote a torn answer", function()
+    local pid, ref = start(worker [[printf '{"jsonrpc":"2.0","id":1,"result":"secret'; exit 3]])
+    equal(raises("call_failed", program.call, pid, "count").reason.message, "sh exited with code 3")
+    down(ref)
+  end)
+
+  it("gets an answer that lacks only its newline when the program exits", function()
+    local pid, ref = start(worker 'printf %s "$(answer 7)"; exit 0')
+    equal(program.call(pid, "count"), 7)
+    equal(down(ref), "normal")
+  end)
+
+  for stream, command in pairs { input = "exec <&-; echo closed >&2", output = "exec >&-; echo closed >&2" } do
+    it("fails if the program has closed its standard " .. stream, function()
+      local pid, ref = start { command = command .. "; sleep 1000", protocol = "jsonrpc", ready = { line = "closed" } }
+      ask(pid, "count")
+
+      -- The first write may succeed, because the program's guard has the pipe open while it starts.
+      wait_until(function()
+        dozor.cast(pid, { method = "note" })
+        return not dozor.alive(pid)
+      end)
+      equal(down(ref), { code = "closed", message = "sh has closed its standard " .. stream })
+      truthy(next_with "error")
+    end)
+  end
+end)
+
+describe("a program with a protocol", function()
+  it("finishes its open call when it stops, and then reads the end of its input", function()
+    local begun, proceed, wait = gate(), gate()
+    local options = worker(("touch %s; %s; answer 7"):format(begun, wait))
+    options.command = ("trap '' TERM; %s; rm %s"):format(options.command, begun)
+    local pid, ref = start(options)
+    ask(pid, "count")
+    wait_until(function() return dozor.uv.fs_stat(begun) end)
+
+    dozor.spawn(dozor.stop, { pid, "normal", "infinity" })
+    wait_until(function() return not pcall(program.status, pid) end)
+    open(proceed)
+    equal({ next_with "result", down(ref) }, { 7, "normal" })
+    equal(dozor.uv.fs_stat(begun), nil)
+  end)
+
+  it("gets its signal if it ignores the end of its input", function()
+    local pid, ref = start { command = { "sleep", "1000" }, protocol = "jsonrpc" }
+    dozor.stop(pid, "normal", 2000)
+    equal(down(ref), "normal")
+  end)
+
+  it("fails its start if it refuses ready.call", function()
+    local refuse = [[echo "{\"jsonrpc\":\"2.0\",\"id\":$id,\"error\":{\"message\":\"no model\"}}"]]
+    contains(tostring(raises("init_failed", start, worker(refuse, { ready = { call = { method = "ping" } } }))), "no model")
+  end)
+
+  it("has a pool's start_timeout_ms to answer ready.call", function()
+    local options = worker("sleep 1000", { ready = { call = { method = "ping" } } })
+    local pool = { behavior = "program", args = { options }, size = 1, start_timeout_ms = 20 }
+    contains(tostring(raises("init_failed", dozor.spawn, "pool", { pool }, { timeout_ms = "infinity" })), "within 20 ms")
+  end)
+
+  it("fails alive.call when it answers nothing", function()
+    local _, ref = start(worker(":", { alive = { call = { method = "ping" }, interval_ms = 10, timeout_ms = 20 } }))
+    equal(down(ref).code, "liveness_probe_failed")
+  end)
+
+  it("names the option that is wrong", function()
+    local function wrong(options)
+      options.command = "sleep 1000"
+      return raises("init_failed", start, options).reason.argument
+    end
+    equal(wrong { protocol = "lines" }, "protocol")
+    equal(wrong { alive = { call = { method = "ping" } } }, "protocol")
+    equal(wrong { protocol = "jsonrpc", stop_command = "true" }, "protocol")
+    equal(wrong { protocol = "jsonrpc", ready = { exit = 0 } }, "protocol")
+    equal(wrong { protocol = "jsonrpc", ready = { call = "ping" } }, "ready.call")
+    equal(wrong { protocol = "jsonrpc", alive = { call = {} } }, "alive.call.method")
+  end)
+end)
+
+it("a program without a protocol handles no request", function()
+  local pid = start { command = { "sleep", "1000" } }
+  raises("unhandled_call", program.call, pid, "count")
+  dozor.stop(pid)
+end)

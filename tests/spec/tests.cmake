@@ -116,7 +116,7 @@ function(dz_example name)
   dz_test(example/${name} LABELS release_only ${ARGN})
 endfunction()
 
-foreach(name meters utilities webhooks tickets chargers)
+foreach(name meters utilities webhooks tickets chargers receipts)
   dz_example(${name}_tests LABELS first_tier COMMAND ${dozor} test ${examples}/${name})
 endforeach()
 

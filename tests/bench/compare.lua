@@ -106,10 +106,23 @@ local function contenders_of(trial, options)
   return list
 end
 
+--- Leaves out the contenders that cannot run this trial, and says why.
+local function able_contenders(name, options)
+  local able, find_obstacle = {}, rows.trials[name].obstacle
+  for _, contender in ipairs(contenders_of(name, options)) do
+    local obstacle = find_obstacle and find_obstacle(contender)
+    if obstacle then print(("left out of %s: %s, because %s"):format(name, contender.name, obstacle)) end
+    if not obstacle then table.insert(able, contender) end
+  end
+  return able
+end
+
 --- Returns samples[contender][figure], a list with one value for each run. FIGURE_pool is a number.
 local function run_trial(name, options)
   local trial, samples = rows.trials[name], {}
-  local contenders = contenders_of(name, options)
+  local contenders = able_contenders(name, options)
+  if not contenders[1] then return nil end
+
   local runs_once = trial.is_slow and not options.against -- one pair cannot show a change of 10 %
   for run = 1, runs_once and 1 or options.runs do
     for i = 1, #contenders do

@@ -296,6 +296,10 @@ M.sections = {
     row("client-http", "HTTP client, 1,000 requests at once", "cpu_us", "us", NODE),
     row("client-socket", "a round trip on a socket", "cpu_us", "us", "blocking LuaSocket"),
   },
+  { name = "programs",
+    row("program-calls", "calls to one Python worker, 1 caller", "one_per_s", "/s", OTP),
+    row("program-calls", "the same with 16 callers", "many_per_s", "/s", OTP),
+  },
   { name = "alone",
     row("gc-pause", "longest GC pause with 1,000,000 idle processes", "worst_pause_us", "us"),
     row("gc-pause", "the same while the string table grows", "worst_pause_strings_us", "us"),
@@ -370,6 +374,7 @@ M.trials = {
   ["server-workers"] = { run = trials.two_workers },
   ["client-http"] = { run = trials.http_client },
   ["client-socket"] = { run = trials.socket_client },
+  ["program-calls"] = { run = trials.program "program-calls", obstacle = trials.obstacle_to_program_calls },
 }
 
 ---@type bench.Row[]

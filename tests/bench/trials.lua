@@ -207,7 +207,7 @@ function M.program(name, options)
       return shell.figures {
         "erl", "-noshell", "-pa", beams(), "-start_epmd", "false", "-epmd_module", "bench_epmd", "-bench_dir", work,
         "-bench_flush", flush, "-kernel", "inet_dist_use_interface", "{127,0,0,1}", "logger_level", "none",
-        "-run", "bench", "main", name, scale, unpack(options.erl_flags or {}),
+        "-bench_programs", here .. "/programs", "-run", "bench", "main", name, scale, unpack(options.erl_flags or {}),
       }
     end
     local store, script = work .. "/store", ("%s/programs/%s.lua"):format(here, name)
@@ -217,6 +217,18 @@ function M.program(name, options)
     table.insert(command, scale)
     return shell.figures(command)
   end
+end
+
+--- Returns why a contender cannot call the Python worker of `program-calls`, or nil.
+function M.obstacle_to_program_calls(contender)
+  if not shell.try { "sh", "-c", "command -v python3" } then return "python3 is not installed" end
+
+  if contender.dozor then
+    local script = [[echo 'assert(require("dozor").behaviors.get("program").call)' | "$0" run /dev/stdin 2>&1]]
+    return not shell.try { "sh", "-c", script, contender.dozor } and "this build cannot call a program" or nil
+  end
+  local has_json = shell.try { "erl", "-noshell", "-eval", "halt(case code:which(json) of non_existing -> 1; _ -> 0 end)." }
+  return not has_json and "it needs OTP 27" or nil
 end
 
 --- Returns a trial that runs programs/NAME.lua with an empty PostgreSQL database as its store.

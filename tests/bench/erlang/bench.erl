@@ -85,6 +85,7 @@ casts(Pid, N) ->
 
 run("actors-" ++ Name, S) -> bench_actors:run(Name, S);
 run("broadcast-" ++ Name, S) -> bench_broadcast:run(Name, S);
+run("program-calls", S) -> bench_port:run(S);
 run("call-integer", S) ->
     N = S(1000000),
     Pid = start(echo),

@@ -554,14 +554,15 @@ static void refuse(struct thread *t, struct slot *slot, struct msg *spawn, const
     process_refuse_with(t, slot, spawn, code, text);
 }
 
-static int add_sni_certificates(struct tls_server *server, struct str paths, const struct log *log)
+static int add_sni_certificates(struct listeners *all, struct tls_server *server, struct str paths,
+                                const struct log *log)
 {
     int err = OK;
-    for (size_t at = 0; at < paths.len && !err;) {
-        const char *cert = paths.s + at;
-        const char *key = cert + strlen(cert) + 1;
-        at += strlen(cert) + 1 + strlen(key) + 1;
-        err = tls_server_add_sni(server, cert, key, log);
+    for (size_t at = 0, len; at < paths.len && !err; at += len) {
+        const char *pair = paths.s + at;
+        len = strlen(pair) + 1;
+        len += strlen(pair + len) + 1;
+        err = tls_server_add_sni(server, &all->tls_pairs, pair, len, log);
     }
     return err;
 }
@@ -588,7 +589,7 @@ static int find_or_load_tls(struct listeners *all, struct thread *t, struct serv
 
     struct tls_server *loaded = NULL;
     err = tls_server_new(&loaded, files, workers, t->rt->log, why, why_len);
-    err = err ? err : add_sni_certificates(loaded, o->tls_sni, t->rt->log);
+    err = err ? err : add_sni_certificates(all, loaded, o->tls_sni, t->rt->log);
     err = err ? err : smap_put(&all->tls, (const char *)key.data, key.len, loaded);
     if (err)
         tls_server_delete(loaded);
@@ -766,6 +767,7 @@ void listeners_init(struct listeners *all, struct metrics *metrics)
     list_init(&all->all);
     smap_init(&all->kept);
     smap_init(&all->tls);
+    tls_pairs_init(&all->tls_pairs);
     all->closed = false;
 }
 
@@ -777,6 +779,7 @@ static void delete_tls_server(void *value)
 void listeners_fini(struct listeners *all)
 {
     smap_fini_with(&all->tls, delete_tls_server);
+    tls_pairs_fini(&all->tls_pairs);
     listeners_release(all);
     pthread_mutex_destroy(&all->lock);
 }

@@ -15,6 +15,7 @@
 #include "base/metrics.h"
 #include "proc/process.h"
 #include "proc/spawn.h"
+#include "serve/tls_server.h"
 #include "term/build.h"
 
 /* The listeners that a host drains when it shuts down. */
@@ -27,6 +28,7 @@ struct listeners {
     /* The struct tls_server of each server that has run, by address and files. An entry is never removed.
      * Only the listeners' worker uses this map. */
     struct smap tls;
+    struct tls_pairs tls_pairs;
 };
 
 void listeners_init(struct listeners *all, struct metrics *metrics);

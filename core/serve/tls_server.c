@@ -1,7 +1,7 @@
 #include "serve/tls_server.h"
 
-#include <pthread.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/ioctl.h>
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -28,7 +28,8 @@ struct queue {
 struct tls_server {
     pthread_mutex_t lock;
     struct tls_context *context; /* the default certificate; guarded by `lock` */
-    struct tls_context **sni;    /* the further certificates; each is guarded by `lock` */
+    struct tls_pairs *pairs;     /* owns the elements of `sni`, and guards them; NULL if there are none */
+    struct tls_context **sni;    /* the further certificates, in their order */
     uint32_t sni_count;
     uint32_t places_per_worker;
     struct queue queues[THREADS_MAX]; /* by the worker's index */
@@ -51,44 +52,94 @@ int tls_server_new(struct tls_server **out, const struct tls_files *files, uint3
     return OK;
 }
 
-int tls_server_add_sni(struct tls_server *s, const char *cert, const char *key, const struct log *log)
-{
-    struct tls_context **sni = mem_realloc(s->sni, (s->sni_count + 1) * sizeof *sni);
-    if (!sni)
-        return ERR_NOMEM;
-    s->sni = sni;
-
-    int err = tls_context_new_sni(&sni[s->sni_count], cert, key, log);
-    if (!err)
-        s->sni_count++;
-    return err;
-}
-
 void tls_server_delete(struct tls_server *s)
 {
     if (!s)
         return;
 
-    for (uint32_t i = 0; i < s->sni_count; i++)
-        tls_context_delete(s->sni[i]);
     mem_free(s->sni);
     tls_context_delete(s->context);
     pthread_mutex_destroy(&s->lock);
     mem_free(s);
 }
 
-/* --- the certificates --- */
+/* --- further certificates --- */
+
+void tls_pairs_init(struct tls_pairs *pairs)
+{
+    pthread_mutex_init(&pairs->lock, NULL);
+    smap_init(&pairs->contexts);
+}
+
+static void delete_context(void *value)
+{
+    tls_context_delete(value);
+}
+
+void tls_pairs_fini(struct tls_pairs *pairs)
+{
+    smap_fini_with(&pairs->contexts, delete_context);
+    pthread_mutex_destroy(&pairs->lock);
+}
+
+static int find_or_load_pair(struct tls_pairs *pairs, const char *paths, size_t len, const struct log *log,
+                             struct tls_context **out)
+{
+    *out = smap_get(&pairs->contexts, paths, len);
+    if (*out)
+        return OK;
+
+    int err = tls_context_new_sni(out, paths, paths + strlen(paths) + 1, log);
+    err = err ? err : smap_put(&pairs->contexts, paths, len, *out);
+    if (err)
+        tls_context_delete(*out);
+    return err;
+}
+
+int tls_server_add_sni(struct tls_server *s, struct tls_pairs *pairs, const char *paths, size_t len,
+                       const struct log *log)
+{
+    ASSERT(!s->pairs || s->pairs == pairs);
+    struct tls_context **sni = mem_realloc(s->sni, (s->sni_count + 1) * sizeof *sni);
+    if (!sni)
+        return ERR_NOMEM;
+    s->sni = sni;
+    s->pairs = pairs;
+
+    pthread_mutex_lock(&pairs->lock);
+    int err = find_or_load_pair(pairs, paths, len, log, &sni[s->sni_count]);
+    pthread_mutex_unlock(&pairs->lock);
+    if (!err)
+        s->sni_count++;
+    return err;
+}
+
+static void lock_all(struct tls_server *s)
+{
+    pthread_mutex_lock(&s->lock);
+    if (s->pairs)
+        pthread_mutex_lock(&s->pairs->lock);
+}
+
+static void unlock_all(struct tls_server *s)
+{
+    if (s->pairs)
+        pthread_mutex_unlock(&s->pairs->lock);
+    pthread_mutex_unlock(&s->lock);
+}
 
 static int choose_by_name(void *ctx, struct tls *t)
 {
     struct tls_server *s = ctx;
     int result = 0;
-    pthread_mutex_lock(&s->lock);
+    pthread_mutex_lock(&s->pairs->lock);
     for (uint32_t i = 0; i < s->sni_count && result == 0; i++)
         result = tls_context_offer(s->sni[i], t);
-    pthread_mutex_unlock(&s->lock);
+    pthread_mutex_unlock(&s->pairs->lock);
     return result;
 }
+
+/* --- all certificates --- */
 
 int tls_server_accept(struct tls_server *s, struct buf *wire, struct tls **out)
 {
@@ -103,11 +154,11 @@ int tls_server_accept(struct tls_server *s, struct buf *wire, struct tls **out)
 
 void tls_server_check(struct tls_server *s)
 {
-    pthread_mutex_lock(&s->lock);
+    lock_all(s);
     tls_context_check(s->context);
     for (uint32_t i = 0; i < s->sni_count; i++)
         tls_context_check(s->sni[i]);
-    pthread_mutex_unlock(&s->lock);
+    unlock_all(s);
 }
 
 int tls_server_get_failure(struct tls_server *s, char *why, size_t why_len)
@@ -130,11 +181,11 @@ static int append_chain(struct buf *all, struct tls_context *c)
 void tls_server_build_chain(struct tls_server *s, struct build *b)
 {
     struct buf all = {0};
-    pthread_mutex_lock(&s->lock);
+    lock_all(s);
     int err = append_chain(&all, s->context);
     for (uint32_t i = 0; i < s->sni_count && !err; i++)
         err = append_chain(&all, s->sni[i]);
-    pthread_mutex_unlock(&s->lock);
+    unlock_all(s);
 
     tls_build_chain(b, (const void *)all.data, (uint32_t)(all.len / sizeof(struct tls_certificate)));
     b->err = b->err ? b->err : err;
@@ -143,7 +194,7 @@ void tls_server_build_chain(struct tls_server *s, struct build *b)
 
 void tls_server_build_failure(struct tls_server *s, struct build *b)
 {
-    pthread_mutex_lock(&s->lock);
+    lock_all(s);
     const char *failure = tls_context_failure(s->context);
     if (failure)
         build_kstring(b, "certificate_error", failure);
@@ -157,7 +208,7 @@ void tls_server_build_failure(struct tls_server *s, struct build *b)
     for (uint32_t i = 0; i < s->sni_count; i++)
         if (tls_context_failure(s->sni[i]))
             build_cstring(b, tls_context_failure(s->sni[i]));
-    pthread_mutex_unlock(&s->lock);
+    unlock_all(s);
 }
 
 /* --- unfinished handshakes --- */

@@ -1,6 +1,6 @@
 /* tls_server.h - what the TLS connections of one server share: the certificates, and the limit on unfinished
  * handshakes.
- * Owns:    the TLS contexts. Each connection owns its struct handshake.
+ * Owns:    the default certificate. Each connection owns its struct handshake.
  * Threads: any. The functions that take a struct handshake run on the worker of its connection.
  * Fails:   ERR_CONFIG if a file is unusable, ERR_NOMEM.
  *
@@ -19,6 +19,8 @@
 #ifndef SERVE_TLS_SERVER_H
 #define SERVE_TLS_SERVER_H
 
+#include <pthread.h>
+#include "base/map.h"
 #include "net/tls.h"
 #include "proc/process.h"
 
@@ -26,6 +28,17 @@
 #define TLS_STALLED_MS     3000u
 
 struct tls_server;
+
+/* The further certificates (`tls.sni`) of all servers of a host. Each outlives its servers, so that a server
+ * whose list has been edited keeps the last good certificate of every pair that is still listed. */
+struct tls_pairs {
+    pthread_mutex_t lock;
+    /* A struct tls_context for each pair of paths. The map and its values are guarded by `lock`. */
+    struct smap contexts;
+};
+void tls_pairs_init(struct tls_pairs *pairs);
+/* Call it after the servers that use the pairs have been deleted. */
+void tls_pairs_fini(struct tls_pairs *pairs);
 
 enum handshake_place {
     HANDSHAKE_NO_PLACE, /* the handshake has not begun, or is over */
@@ -51,8 +64,10 @@ struct handshake {
 int tls_server_new(struct tls_server **out, const struct tls_files *files, uint32_t workers,
                    const struct log *log, char *why, size_t why_len);
 /* Adds a certificate for the clients that ask for one of its names. Among these certificates, the first that
- * matches is used. Unusable files are only logged and reported. Call it before any session exists. */
-int tls_server_add_sni(struct tls_server *s, const char *cert, const char *key, const struct log *log);
+ * matches is used. `paths` has the certificate's path and the key's, each ended by a zero byte. Unusable files
+ * are only logged and reported. Call it before any session exists, and always with the same `pairs`. */
+int tls_server_add_sni(struct tls_server *s, struct tls_pairs *pairs, const char *paths, size_t len,
+                       const struct log *log);
 /* All sessions must have been deleted, except those of a lost worker. Accepts NULL. */
 void tls_server_delete(struct tls_server *s);
 

@@ -312,6 +312,10 @@ each_certificate_is_renewed_and_reported_by_itself() {
   expect out app/late.pem
   expect out app/shop.key
 
+  write_config "$(sni_of blog late shop)"
+  run 0 "$dozor" reload
+  expect_served shop -servername shop.example.org
+
   issue_site late late.example.com
   issue_site shop new.example.org
   expect_served late -servername late.example.com

@@ -602,6 +602,21 @@ static int begin_pool(lua_State *L)
     return 0;
 }
 
+/* put_back_call(from): moves a pending call of the exiting process back to the front of its mailbox */
+static int put_back_call(lua_State *L)
+{
+    struct ref from;
+    if (!vm_to_ref(L, 1, &from))
+        return vm_raise_argument(L, "from", "the `from` of a call", 1);
+
+    /* A process that keeps running would handle the call a second time. */
+    struct proc *p = vm_self(L);
+    struct msg *call = p->flags & PROC_EXITING ? calls_remove(&p->calls, from.owner, from.num) : NULL;
+    if (call)
+        mailbox_push_front(&p->mail, call);
+    return 0;
+}
+
 static int is_remote_call(lua_State *L)
 {
     struct ref from;
@@ -694,6 +709,7 @@ const luaL_Reg lib_process[] = {
     {"awaits", awaits},
     {"exit_as", exit_as},
     {"begin_pool", begin_pool},
+    {"put_back_call", put_back_call},
     {"retire_member", retire_member},
     {"is_remote_call", is_remote_call},
     {"handles_notice", handles_notice},

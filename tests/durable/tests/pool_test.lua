@@ -1,4 +1,4 @@
---- pool_test.lua - the time that a stopping pool gives its members, in simulated time. spec/pool_spec.lua has the rest.
+--- pool_test.lua - the stops of a pool and of its members, in simulated time. spec/pool_spec.lua has the rest.
 
 local dozor = require "dozor"
 local test = require "dozor.test"
@@ -37,4 +37,76 @@ end)
 
 test("a pool without a limit gives a stuck member the default time", function()
   test.equal(math.floor(stop_with_stuck_member "infinity" / 1000 + 0.5), 5)
+end)
+
+-- ------------------------------------------------------------------------------------------- calls during a stop --
+
+local handled, members
+
+dozor.behaviors.register("doubler", {
+  init = function()
+    table.insert(members, dozor.self())
+    return {}
+  end,
+  handle_call = function(n)
+    table.insert(handled, n)
+    dozor.sleep(1000)
+    if n % 2 == 1 then return dozor.reject { code = "odd" } end
+    return 2 * n
+  end,
+  terminate = function(reason)
+    if reason == "slowly" then dozor.sleep(60000) end
+  end,
+})
+
+local function start_doublers(size)
+  handled, members = {}, {}
+  local child = { id = "pool", name = "doublers", behavior = "pool", args = { { behavior = "doubler", size = size } } }
+  dozor.supervisor.start { name = "top", children = { child } }
+  return dozor.whereis "doublers"
+end
+
+--- Makes the calls 1 to `count` at once, and then runs `disturb`. Returns the replies, or the codes of the errors.
+local function call_all(dest, count, disturb)
+  local outcomes, left = {}, count
+  for n = 1, count do
+    dozor.spawn(function()
+      local ok, result = pcall(dozor.call, dest, n, 50000)
+      outcomes[n], left = ok and result or result.code, left - 1
+    end)
+  end
+
+  dozor.sleep(0)
+  if disturb then disturb() end
+  while left > 0 do dozor.sleep(100) end
+  return outcomes
+end
+
+for kind, dest in pairs { address = dozor.address("top", "pool"), name = "doublers" } do
+  test("a move that runs out of time passes the queued calls to the new pool, by its " .. kind, function()
+    local first = start_doublers(1)
+    local function replace()
+      local child = { id = "pool", name = "doublers", behavior = "pool", args = { { behavior = "doubler", size = 2 } } }
+      dozor.supervisor.update("top", { name = "top", children = { child } })
+      assert(#handled < 40 and dozor.whereis "doublers" ~= first)
+    end
+
+    for n, outcome in ipairs(call_all(dest, 40, replace)) do test.equal(outcome, n % 2 == 1 and "odd" or 2 * n) end
+    test.equal(#handled, 40)
+  end)
+end
+
+test("a stop fails the queued calls to a pid, but not the call that the pool has just taken", function()
+  local pid = start_doublers(1)
+  test.equal(call_all(pid, 3, function() dozor.stop(pid) end), { "odd", "call_failed", "call_failed" })
+end)
+
+test("the calls avoid a member that is stopping by itself", function()
+  local pid = start_doublers(2)
+  dozor.spawn(dozor.stop, { members[1], "slowly", "infinity" })
+  dozor.sleep(1)
+
+  test.equal(call_all(pid, 4), { "odd", 4, "odd", 8 })
+  test.equal(dozor.behaviors.get("pool").stats(pid).queued, 0)
+  dozor.kill(members[1])
 end)

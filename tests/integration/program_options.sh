@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# program_options.sh DOZOR - a program's env_file, stop_command and raw output. program_user.sh combines them with `user`.
+# program_options.sh DOZOR - a program's env_file, stop_command and raw output, and what it logs with a protocol.
+# program_user.sh combines them with `user`.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 export XDG_RUNTIME_DIR="$work"
@@ -359,7 +360,34 @@ a_stalled_reader_holds_up_only_the_program_and_gets_whole_lines() {
   is_up || fail "the reader's exit has ended the node"
 }
 
+# ------------------------------------------------------------------------------------------------------------ protocol --
+
+a_program_that_does_not_answer_gets_a_hint_and_its_parameters_are_not_logged() {
+  write_config 'command = "while read -r line; do :; done", protocol = "jsonrpc"'
+  start_node
+  start caller "$dozor" call app/web '{ method = "render", params = { "confidential" } }'
+  wait_until says node "has not flushed its standard output" || fail "the log has no hint"
+  ! says node confidential || fail "a parameter is logged"
+}
+
+# The signal ends the shell, while its subprocess is in the middle of an answer.
+an_answer_that_a_subprocess_finishes_during_a_stop_is_not_logged() {
+  write worker.sh <<'SH'
+trap 'echo "confidential\"}"; echo "the end"; exit' TERM
+printf '{"jsonrpc":"2.0","id":1,"result":"'
+echo begun >&2
+while :; do sleep 0.05; done
+SH
+  write_config 'command = "sh worker.sh; true", protocol = "jsonrpc", ready = { line = "begun" }' 'shutdown_timeout_ms = 6000'
+  start_node
+  stop_node
+  expect node "the end"
+  ! says node confidential || fail "the answer is logged"
+}
+
 run_tests \
+  a_program_that_does_not_answer_gets_a_hint_and_its_parameters_are_not_logged \
+  an_answer_that_a_subprocess_finishes_during_a_stop_is_not_logged \
   a_program_and_its_probe_get_the_variables_and_nothing_shows_them \
   an_invalid_file_is_refused_before_anything_stops \
   a_restart_of_a_shared_tree_is_refused_too \

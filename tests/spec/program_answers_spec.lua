@@ -20,7 +20,7 @@ end
 it("an answer has a result, a null or an error, with its members in any order", function()
   local found, rest = split [[
 {"jsonrpc":"2.0","id":1,"result":false}
- {"result": null, "error": null, "id": 2, "jsonrpc": "2.0"}
+ {"result": null, "error": null, "method": null, "id": 2, "jsonrpc": "2.0"}
 {"jsonrpc":"2.0","id":3,"error":"no"}
 ]]
   equal(found, { { id = 1, result = false }, { id = 2 }, { id = 3, error = { code = "error", message = "no" } } })
@@ -34,6 +34,7 @@ end)
 
 it("a defective answer names its call, if that is certain", function()
   expect_defect('{"jsonrpc":"2.0","id":1}', 1, "neither")
+  expect_defect('{"jsonrpc":2.0,"id":1,"result":2}', 1, '"jsonrpc"')
   expect_defect('{"jsonrpc":"2.0","id":"1","result":2}', 1, '"id"')
   expect_defect('{"jsonrpc":"2.0","id":null,"result":2}', nil, '"id"')
   expect_defect('{"jsonrpc":"2.0","id":1,"result":{"id":2,"mean":NaN}}', 1, "decoded")

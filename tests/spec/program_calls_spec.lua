@@ -56,6 +56,16 @@ describe("a call to a program", function()
     equal(down(ref), "normal")
   end)
 
+  it("has an id that another caller cannot guess", function()
+    local ids = {}
+    for i = 1, 3 do
+      local pid = start(worker "answer $id")
+      ids[i] = program.call(pid, "id")
+      dozor.stop(pid)
+    end
+    truthy(ids[1] ~= ids[2] or ids[2] ~= ids[3])
+  end)
+
   it("may be answered out of order", function()
     local pid = start(worker "if [ $n = 1 ]; then first=$id; else answer 2; id=$first; answer 1; fi")
     ask(pid, "first")
@@ -98,7 +108,7 @@ describe("a call to a program", function()
   end)
 
   it("fails with the program's exit, whose reason does not quote a torn answer", function()
-    local pid, ref = start(worker [[printf '{"jsonrpc":"2.0","id":1,"result":"secret'; exit 3]])
+    local pid, ref = start(worker [[printf '{"jsonrpc":"2.0","id":%s,"result":"secret' $id; exit 3]])
     equal(raises("call_failed", program.call, pid, "count").reason.message, "sh exited with code 3")
     down(ref)
   end)
@@ -161,6 +171,13 @@ describe("a program with a protocol", function()
   it("fails alive.call when it answers nothing", function()
     local _, ref = start(worker(":", { alive = { call = { method = "ping" }, interval_ms = 10, timeout_ms = 20 } }))
     equal(down(ref).code, "liveness_probe_failed")
+  end)
+
+  it("passes alive.call while it answers other calls", function()
+    local alive = { call = { method = "ping" }, interval_ms = 1, timeout_ms = 400, failures = 5 }
+    local pid = start(worker("case $line in *ping*) pings=$((pings + 1));; *) answer ${pings:-0};; esac", { alive = alive }))
+    wait_until(function() return program.call(pid, "count") > alive.failures + 1 end)
+    dozor.stop(pid)
   end)
 
   it("names the option that is wrong", function()

@@ -22,6 +22,8 @@ local TOO_LONG = "it has more than 16 MiB"
 local function names_protocol(text) return text:find('"jsonrpc"', 1, true) ~= nil end
 local function names_outcome(text) return text:find '"result"%s*:' or text:find '"error"%s*:' end
 
+local function is_given(value) return value ~= nil and value ~= json.null end
+
 local function error_of(given)
   if type(given) ~= "table" then given = { message = given } end
   local message = type(given.message) == "string" and given.message or "the program has returned an error"
@@ -31,7 +33,7 @@ end
 --- Returns the answer in a decoded line, or nil if the line is something else, such as a request.
 ---@return dozor.program.Answer?
 local function answer_of(message)
-  if message.jsonrpc ~= "2.0" or message.method ~= nil then return nil end
+  if message.jsonrpc == nil or is_given(message.method) then return nil end
 
   local id = message.id
   if type(id) ~= "number" then
@@ -39,9 +41,8 @@ local function answer_of(message)
     return { id = number, defect = 'its "id" is not the number of a call' }
   end
 
-  if message.error ~= nil and message.error ~= json.null then
-    return { id = id, error = error_of(message.error) }
-  end
+  if message.jsonrpc ~= "2.0" then return { id = id, defect = 'its "jsonrpc" is not the string "2.0"' } end
+  if is_given(message.error) then return { id = id, error = error_of(message.error) } end
   if message.result == nil then return { id = id, defect = 'it has neither "result" nor "error"' } end
   if message.result == json.null then return { id = id } end
   return { id = id, result = message.result }

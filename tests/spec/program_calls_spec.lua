@@ -123,12 +123,6 @@ describe("a call to a program", function()
     it("fails if the program has closed its standard " .. stream, function()
       local pid, ref = start { command = command .. "; sleep 1000", protocol = "jsonrpc", ready = { line = "closed" } }
       ask(pid, "count")
-
-      -- The first write may succeed, because the program's guard has the pipe open while it starts.
-      wait_until(function()
-        dozor.cast(pid, { method = "note" })
-        return not dozor.alive(pid)
-      end)
       equal(down(ref), { code = "closed", message = "sh has closed its standard " .. stream })
       truthy(next_with "error")
     end)

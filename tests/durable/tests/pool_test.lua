@@ -2,6 +2,7 @@
 
 local dozor = require "dozor"
 local test = require "dozor.test"
+local wait = require "support.wait"
 
 local started, has_second_ended
 
@@ -41,7 +42,7 @@ end)
 
 -- ------------------------------------------------------------------------------------------- calls during a stop --
 
-local handled, members
+local handled, members, has_slow_member_ended
 
 dozor.behaviors.register("doubler", {
   init = function()
@@ -55,12 +56,14 @@ dozor.behaviors.register("doubler", {
     return 2 * n
   end,
   terminate = function(reason)
-    if reason == "slowly" then dozor.sleep(60000) end
+    if reason ~= "slowly" then return end
+    dozor.sleep(4500)
+    has_slow_member_ended = true
   end,
 })
 
 local function start_doublers(size)
-  handled, members = {}, {}
+  handled, members, has_slow_member_ended = {}, {}, false
   local child = { id = "pool", name = "doublers", behavior = "pool", args = { { behavior = "doubler", size = size } } }
   dozor.supervisor.start { name = "top", children = { child } }
   return dozor.whereis "doublers"
@@ -76,9 +79,9 @@ local function call_all(dest, count, disturb)
     end)
   end
 
-  dozor.sleep(0)
+  dozor.sleep(0) -- lets the callers send
   if disturb then disturb() end
-  while left > 0 do dozor.sleep(100) end
+  wait.wait_until(function() return left == 0 end, { limit_ms = 60000, pause_ms = 100 })
   return outcomes
 end
 
@@ -101,12 +104,37 @@ test("a stop fails the queued calls to a pid, but not the call that the pool has
   test.equal(call_all(pid, 3, function() dozor.stop(pid) end), { "odd", "call_failed", "call_failed" })
 end)
 
-test("the calls avoid a member that is stopping by itself", function()
+--- Starts a pool of two members, the first of which is in a slow `terminate`.
+local function start_with_stopping_member()
   local pid = start_doublers(2)
   dozor.spawn(dozor.stop, { members[1], "slowly", "infinity" })
-  dozor.sleep(1)
+  dozor.sleep(1) -- on the simulated clock, every ready process runs first
+  return pid
+end
 
+test("a stopping pool waits for a member that is stopping by itself", function()
+  local pid = start_with_stopping_member()
+  test.equal(call_all(pid, 2), { "odd", 4 })
+  dozor.stop(pid)
+  test.equal(has_slow_member_ended, true)
+end)
+
+test("a shared pool that moves to another node takes its queued calls along", function()
+  local box = test.start_node()
+  local child = { id = "pool", behavior = "pool", args = { { behavior = "slow_echo", size = 1 } } }
+  dozor.supervisor.start_shared { name = "pools", children = { child } }
+  dozor.supervisor.restart_child("pools", "pool", box)
+
+  local pool = dozor.address("pools", "pool")
+  local function move()
+    test.eventually(function() return dozor.behaviors.get("pool").stats(pool).queued >= 38 end)
+    dozor.supervisor.restart_child("pools", "pool", dozor.node())
+  end
+  for n, outcome in ipairs(call_all(pool, 40, move)) do test.equal(outcome, n) end
+end)
+
+test("the calls avoid a member that is stopping by itself", function()
+  local pid = start_with_stopping_member()
   test.equal(call_all(pid, 4), { "odd", 4, "odd", 8 })
   test.equal(dozor.behaviors.get("pool").stats(pid).queued, 0)
-  dozor.kill(members[1])
 end)

@@ -33,6 +33,7 @@ copy_example() {
   rm -rf "$work/receipts" && cp -r "$here/../../examples/receipts" "$work" && cd "$work/receipts" || exit 1
   rm -rf dozor-state
   sed -i 's/^    if not items:/    __import__("time").sleep(0.02)\n&/' worker.py
+  grep -q sleep worker.py || fail "worker.py has changed"
   DOZOR_PORT_BASE="$(free_port 6)"
   export DOZOR_PORT_BASE
 }
@@ -86,6 +87,7 @@ a_crash_fails_only_its_own_request_and_a_lost_node_fails_none() {
 planned_operations_fail_no_call_even_without_retries() {
   copy_example
   sed -i 's/retry = true/retry = false/' behaviors/api.lua
+  grep -q "retry = false" behaviors/api.lua || fail "api.lua has changed"
   start_cluster
   start_customers
   goes_on "at the start"

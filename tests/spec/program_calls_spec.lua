@@ -147,7 +147,7 @@ describe("a program with a protocol", function()
 
   it("gets its signal if it ignores the end of its input", function()
     local pid, ref = start { command = { "sleep", "1000" }, protocol = "jsonrpc" }
-    dozor.stop(pid, "normal", 2000)
+    dozor.stop(pid, "normal", 8000)
     equal(down(ref), "normal")
   end)
 

@@ -53,8 +53,10 @@ end
 ---@return dozor.program.Answer
 local function damaged_answer(line, defect)
   local head, tail = line:sub(1, END_BYTES), line:sub(-END_BYTES)
+  if not (names_protocol(head) or names_protocol(tail)) then return { defect = defect } end
+
   local id = head:match '^%s*{[^{%[]-"id"%s*:%s*(%d+)%s*[,}]' or tail:match '"id"%s*:%s*(%d+)[^}%]]*}%s*$'
-  return { id = (names_protocol(head) or names_protocol(tail)) and tonumber(id) or nil, defect = defect }
+  return { id = tonumber(id), defect = defect }
 end
 
 --- Returns the answer in a line. Otherwise returns nil, and the text to log in the line's place.

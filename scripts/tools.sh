@@ -1,11 +1,13 @@
 # shellcheck shell=bash
-# The external tools of scripts/format and scripts/lint, which source this file. Building and testing dozor needs none
-# of them.
+# The external tools of scripts/format, scripts/lint and scripts/lint-new, which source this file. Building and testing
+# dozor needs none of them.
 
 # Other versions may format the code differently, or report other warnings.
 declare -A tool_version=([clang-format]=14 [stylua]=2.5.2 [lua-language-server]=3.17.1)
 declare -A tool_source=(
   [clang-format]="Debian 12's package clang-format"
+  [clang-tidy]="Debian 12's package clang-tidy"
+  [eslint]="npm's packages eslint@9 and globals@16"
   [stylua]="https://github.com/JohnnyMorganz/StyLua/releases"
   [lua-language-server]="https://github.com/LuaLS/lua-language-server/releases"
   [luacheck]="Debian's package lua-check"

@@ -40,7 +40,7 @@ jobs:
       - name: Install Debian's tools
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends ca-certificates clang-format curl lua-check shellcheck unzip
+          apt-get install -y --no-install-recommends ca-certificates clang-format curl git lua-check npm shellcheck unzip
       - name: Install StyLua and lua-language-server
         working-directory: /tmp
         run: |
@@ -54,4 +54,8 @@ jobs:
           tar -xzf luals.tar.gz -C /opt/luals
           echo /opt/luals/bin >>"$GITHUB_PATH"
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # scripts/lint-new asks the history which files are new
+      - run: git config --global --add safe.directory "$PWD"
       - run: scripts/lint
+      - run: .ci/run lint

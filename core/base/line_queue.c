@@ -23,7 +23,7 @@
 #define NOTE_BYTES      512u /* room for the line that reports the number of dropped lines */
 #define LOOK_EVERY_MS   100  /* how often a blocked writer checks whether the queue was abandoned */
 #define BUSY_WAIT_MS    2u   /* how long callers wait for another thread's write, which is usually brief */
-#define MAX_SPARE_BYTES (2 * LINE_QUEUE_BYTES) /* a larger buffer is freed once it is empty */
+#define MAX_SPARE_BYTES (2u << 20) /* a larger buffer is freed once it is empty */
 
 enum fd_state { FD_READY, FD_BUSY, FD_FULL };
 
@@ -406,6 +406,15 @@ void line_queue_push(struct line_queue *q, const void *line, size_t len)
 
     hand_over(q);
     pthread_mutex_unlock(&q->lock);
+}
+
+uint64_t line_queue_backlog(struct line_queue *q, uint64_t *done)
+{
+    pthread_mutex_lock(&q->lock);
+    *done = q->lanes[LANE_HOST].done;
+    uint64_t backlog = q->lanes[LANE_HOST].queued - *done;
+    pthread_mutex_unlock(&q->lock);
+    return backlog;
 }
 
 void line_queue_make_room(struct line_queue *q)

@@ -20,7 +20,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define LINE_QUEUE_BYTES (1u << 20)  /* the limit for line_queue_push */
+#define LINE_QUEUE_BYTES (16u << 20) /* the limit for line_queue_push */
 #define LINE_LANE_BYTES  (16u << 20) /* the limit of each lane for line_queue_write */
 #define LOG_KEPT_BYTES   (1u << 19)
 
@@ -70,6 +70,8 @@ struct line_result line_queue_check(struct line_queue *q, enum line_lane lane, u
 /* Queues one complete log line, which includes its newline. Lines that would take the queue beyond
  * LINE_QUEUE_BYTES are dropped and counted. */
 void line_queue_push(struct line_queue *q, const void *line, size_t len);
+/* Returns the bytes of pushed lines that are not written yet, and sets *done to the bytes that are. */
+uint64_t line_queue_backlog(struct line_queue *q, uint64_t *done);
 /* Raises the queue's limit to twice LINE_QUEUE_BYTES, to make room for the program's final log lines. */
 void line_queue_make_room(struct line_queue *q);
 /* Appends to `out` the retained lines from byte offset `after` onwards. Offsets count all bytes pushed since

@@ -403,6 +403,13 @@ void log_fd_failure(struct log_fd *to, const char *what, const char *traceback)
     buf_fini(&l.buf);
 }
 
+uint64_t log_backlog(const struct log *log, uint64_t *done)
+{
+    const struct log_fd *to = log->sink == fd_sink ? log->ctx : NULL;
+    *done = 0;
+    return to && to->queue ? line_queue_backlog(to->queue, done) : 0;
+}
+
 void log_init_fd(struct log *log, struct log_fd *to, enum log_level level)
 {
     ASSERT(to->env);

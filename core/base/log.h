@@ -50,6 +50,8 @@ struct log_fd {
 /* Ends each later line with the field `node`, which names its writer. */
 void log_fd_set_node(struct log_fd *to, const char *node);
 void log_init_fd(struct log *log, struct log_fd *to, enum log_level level);
+/* Like line_queue_backlog. A log without a queue has no backlog. */
+uint64_t log_backlog(const struct log *log, uint64_t *done);
 /* Logs how many lines were dropped because the reader was too slow. Call this at shutdown, when there may be
  * no later log line to report the count. */
 void log_fd_end(struct log_fd *to);

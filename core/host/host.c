@@ -1032,16 +1032,22 @@ static void stop_threads(struct host *host)
                  "a finaliser may be blocked; that of an io.popen file waits for its program", NULL);
 }
 
-/* Waits for the reader of stdout. The raw lines of programs get the rest of the shutdown's time, because no
- * child's stop has waited for them. `print` waits by itself, so its lane has only the lines of callbacks and
- * of stopped processes, which get as long as the log. */
-static void flush_output(struct host *host)
+static uint64_t shutdown_left_ms(const struct host *host)
 {
     uint64_t spent_ms = (env_now_ns(&host->env) - host->shutdown.begun_ns) / 1000000u;
     uint64_t limit_ms = host->settings.shutdown_timeout_ms;
-    uint64_t left_ms = limit_ms > spent_ms ? limit_ms - spent_ms : 0;
+    return limit_ms > spent_ms ? limit_ms - spent_ms : 0;
+}
 
-    line_queue_wait_for_lane(host->vm_shared.output, LANE_PROGRAMS, left_ms, STALLED_READER_MS);
+/* Waits for the readers of stdout and of the log. The lines of programs, in either, get the rest of the
+ * shutdown's time, because no child's stop has waited for them. `print` waits by itself, so its lane has only
+ * the lines of callbacks and of stopped processes, which get LOG_END_MS. */
+static void flush_output(struct host *host)
+{
+    if (host->log_to.queue)
+        line_queue_wait_for_lane(host->log_to.queue, LANE_HOST, shutdown_left_ms(host), STALLED_READER_MS);
+    line_queue_wait_for_lane(host->vm_shared.output, LANE_PROGRAMS, shutdown_left_ms(host),
+                             STALLED_READER_MS);
     if (!line_queue_wait(host->vm_shared.output, LOG_END_MS))
         log_warn(&host->log, "the last output was dropped, because its reader is too slow", NULL);
 }

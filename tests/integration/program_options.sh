@@ -213,6 +213,28 @@ a_program_that_exits_loses_no_line_to_a_slow_reader() {
   seq 40000 | cmp - got || fail "the lines differ"
 }
 
+# The output is twice what the log's queue holds, and the reader takes at most 64 KiB in 2 ms. The node exits with the program.
+logged_output_waits_for_a_reader_that_keeps_reading() {
+  write logs.lua <<<'require("dozor").spawn("program", { { command = { "seq", "-f", "row %01000g", "32000" } } })'
+  write reader.lua <<'LUA'
+for chunk in function() return io.read(65536) end do
+  io.write(chunk)
+  require("dozor").sleep(2)
+end
+LUA
+  [ "$("$dozor" run logs.lua 2>&1 | "$dozor" run --max-turn-ms 3600000 reader.lua | grep -c ' row ')" = 32000 ] || fail "lines are lost"
+}
+
+a_stalled_reader_of_the_log_stops_no_program() {
+  write logs.lua <<<'require("dozor").spawn("program", { { command = "seq -f %01000g 4000; touch finished" } })'
+  mkfifo stalled_log
+  exec 8<>stalled_log
+  start node sh -c 'exec "$0" run logs.lua 2>stalled_log' "$dozor"
+  wait_until test -e finished || fail "the program is held up"
+  wait_until has_exited "$started" || fail "the node does not exit"
+  exec 8<&-
+}
+
 # The helper's first line is longer than the pipe, so dozor stops reading the helper's output.
 the_last_line_of_a_subprocess_survives_a_stop_with_a_slow_reader() {
   write helper.sh <<<'trap "echo goodbye; exit" TERM; echo $$ >helper; printf "open%0200000d\n" 0; while :; do sleep 0.1; done'
@@ -400,6 +422,8 @@ run_tests \
   the_command_is_not_run_at_a_kill_or_after_the_programs_exit \
   raw_lines_of_two_programs_arrive_whole_and_unchanged \
   a_program_that_exits_loses_no_line_to_a_slow_reader \
+  logged_output_waits_for_a_reader_that_keeps_reading \
+  a_stalled_reader_of_the_log_stops_no_program \
   the_last_line_of_a_subprocess_survives_a_stop_with_a_slow_reader \
   a_stop_tears_no_line_of_a_subprocess \
   an_unfinished_last_line_is_printed_if_the_child_is_killed \

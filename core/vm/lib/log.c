@@ -60,6 +60,15 @@ static size_t add_process(lua_State *L, struct log_field *fields, size_t count, 
     return add_field(fields, count, "process", text);
 }
 
+/* log_backlog() -> the bytes that wait for the log's reader, and the bytes that it has taken */
+static int backlog(lua_State *L)
+{
+    uint64_t done;
+    lua_pushnumber(L, (lua_Number)log_backlog(vm_rt(L)->log, &done));
+    lua_pushnumber(L, (lua_Number)done);
+    return 2;
+}
+
 /* log(level, text [, names, values [, json]]) -> true if this level is enabled. `names` and `values` are
  * lists of strings. If `text` is nil, nothing is logged. */
 static int log_line(lua_State *L)
@@ -148,5 +157,5 @@ static int printable(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_log[] = {
-    {"log", log_line}, {"redact", redact}, {"is_secret", is_secret}, {"printable", printable}, {NULL, NULL}};
+const luaL_Reg lib_log[] = {{"log", log_line},        {"log_backlog", backlog}, {"redact", redact},
+                            {"is_secret", is_secret}, {"printable", printable}, {NULL, NULL}};

@@ -101,8 +101,8 @@ static void first_line_after_a_stall_reports_the_number_dropped(void **state)
         got += (size_t)n;
         text[got] = '\0';
         log_info(&log, "back", NULL);
-        const char *told =
-            strstr(text, "log lines were dropped because the log's reader was too slow lines=");
+        const char *told = strstr(text + (got > 70000 ? got - 70000 : 0),
+                                  "log lines were dropped because the log's reader was too slow lines=");
         if (told)
             assert_int_equal(sscanf(strrchr(told, '=') + 1, "%zu", &dropped), 1);
     }

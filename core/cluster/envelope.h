@@ -43,7 +43,12 @@ enum frame_kind {
     CLUSTER_NODES = 13,
     CLUSTER_PROBE = 14,
     CLUSTER_REACHED = 15,
+    /* [high half of the id, low half, messages in the mailbox or 0]; see busy_mailboxes.h */
+    CLUSTER_BUSY = 18,
 };
+
+/* The first protocol version that has CLUSTER_BUSY. */
+#define BUSY_VERSION 12u
 
 /* The first protocol version that has CLUSTER_BROADCAST (see net/hello.h). */
 #define BROADCAST_VERSION 11u

@@ -283,6 +283,19 @@ static struct msg *handle_rejected_payload(struct router *r, struct envelope *e,
     return NULL;
 }
 
+/* Makes the senders on `node` pause if the receiver of this send or cast is busy. Each waiting node may still have
+ * a full link of messages under way, and half of a mailbox holds only those of one, so the others may overdraw. */
+static void announce_if_busy(struct router *r, uint32_t node, const struct envelope *e)
+{
+    struct pid to = e->name ? rt_whereis_local(r->rt, e->name, e->name_len) : e->msg->to;
+    const struct slot *slot = table_find(&r->rt->table, to);
+    if (!slot || !table_is_busy(slot))
+        return;
+
+    uint64_t id = busy_mailboxes_id(to, e->name, e->name_len);
+    r->system->overdraft_links = busy_mailboxes_announce(&r->busy, node, to, id);
+}
+
 int router_receive(struct router *r, const struct envelope_ends *ends, const uint8_t *data, size_t len,
                    struct buf *block)
 {
@@ -305,14 +318,15 @@ int router_receive(struct router *r, const struct envelope_ends *ends, const uin
         deadline_set(e.msg, env_now_ms(r->rt->env), e.deadline);
     atomic_fetch_add_explicit(&r->received, 1, memory_order_relaxed);
 
-    if (!e.name) {
-        deliver(r, e.msg);
-        return 0;
-    }
+    if (e.msg->kind == MSG_SEND || e.msg->kind == MSG_CAST)
+        announce_if_busy(r, ends->peer, &e);
 
-    err = send_named_local(r, r->system, e.name, e.name_len, &e.msg);
-    if (err)
+    if (!e.name)
+        deliver(r, e.msg);
+    else if ((err = send_named_local(r, r->system, e.name, e.name_len, &e.msg)) != 0)
         discard_for_full_mailbox(r, e.msg, err);
+
+    r->system->overdraft_links = 0;
     return 0;
 }
 

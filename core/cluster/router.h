@@ -5,6 +5,7 @@
 #ifndef CLUSTER_ROUTER_H
 #define CLUSTER_ROUTER_H
 
+#include "cluster/busy_mailboxes.h"
 #include "cluster/globals.h"
 #include "cluster/start_server.h"
 
@@ -15,6 +16,7 @@ struct router {
     struct globals *globals;
     struct remote_starts *remote_starts;
     struct start_server *served;
+    struct busy_mailboxes busy;
     _Atomic uint64_t received;
     /* Counts messages addressed to a previous incarnation of this host, or to unregistered names. */
     _Atomic uint64_t bounced;

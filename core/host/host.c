@@ -163,6 +163,11 @@ static void emit_overflow(struct host *host, struct thread *t, struct pid pid, c
 {
     struct build b = BUILD_EMPTY;
     struct slot *slot = table_find(&host->rt.table, pid);
+    char text[PID_TEXT_MAX];
+    text[pid_format(&host->rt.nodes, pid, text)] = '\0';
+    log_warn(host->rt.log, "a mailbox is full, so messages are dropped and calls are refused", "process",
+             text, "limit", limit, NULL);
+
     build_map(&b, 6);
     build_kstring(&b, "type", "mailbox_overflow");
     build_kpid(&b, "pid", &host->rt.nodes, pid);

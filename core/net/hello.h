@@ -38,7 +38,7 @@
 #define NET_VERSION_OLDEST 10u
 #endif
 #ifndef NET_VERSION_NEWEST
-#define NET_VERSION_NEWEST 11u
+#define NET_VERSION_NEWEST 12u
 #endif
 #define NET_VERSIONS ((struct version_range){NET_VERSION_OLDEST, NET_VERSION_NEWEST})
 

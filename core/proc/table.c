@@ -5,6 +5,8 @@
 #include "base/assert.h"
 #include "base/err.h"
 
+#define CRAWL_MS 500u /* a process crawls if it needs longer than this for each message */
+
 static uint64_t load_of(uint64_t messages, uint64_t bytes)
 {
     return messages * LOAD_MESSAGE + bytes;
@@ -208,6 +210,56 @@ void table_give_back(struct slot *s, uint32_t bytes)
 {
     atomic_fetch_sub_explicit(&s->load, load_of(1, bytes), memory_order_relaxed);
     table_count_progress(s);
+}
+
+bool table_overdraw_room(struct slot *s, uint32_t gen, uint32_t bytes, uint32_t links)
+{
+    uint64_t limit = atomic_load_explicit(&s->limit, memory_order_relaxed);
+    uint64_t max_messages = limit / LOAD_MESSAGE * (2 + links) / 2;
+    uint64_t max_bytes = (limit & LOAD_BYTES) * (8 + links) / 8;
+
+    /* The second test of each pair keeps the packed counters from overflowing. */
+    uint64_t messages = table_messages(s), total_bytes = table_bytes(s) + bytes;
+    if (messages >= max_messages || messages >= LOAD_OWNER / LOAD_MESSAGE / 2)
+        return false;
+    if (total_bytes > max_bytes || total_bytes > LOAD_BYTES / 2)
+        return false;
+
+    uint64_t reservation = load_of(1, bytes);
+    uint64_t load = atomic_fetch_add_explicit(&s->load, reservation, memory_order_relaxed);
+    if (load / LOAD_OWNER != generation_tag(gen) / LOAD_OWNER)
+        cancel_reservation(s, load, reservation); /* the process has exited, so the message bounces */
+    return true;
+}
+
+static bool is_stuck(const struct slot *s)
+{
+    uint32_t left = atomic_load_explicit(&s->resumes_at, memory_order_relaxed) - table_taken(s);
+    return left > 0 && left <= MAILBOX_LONG_MESSAGES;
+}
+
+bool table_is_busy(const struct slot *s)
+{
+    uint64_t load = table_load(s), messages = load / LOAD_MESSAGE, bytes = load & LOAD_BYTES;
+    if (messages <= MAILBOX_LONG_MESSAGES && bytes <= MAILBOX_LONG_BYTES)
+        return false;
+
+    uint64_t limit = atomic_load_explicit(&s->limit, memory_order_relaxed);
+    bool is_half_full = messages > limit / LOAD_MESSAGE / 2 || bytes > (limit & LOAD_BYTES) / 2;
+    return is_half_full && !is_stuck(s);
+}
+
+bool table_crawls(const struct slot *s, uint32_t taken, uint64_t ms)
+{
+    bool is_slow = table_taken(s) - taken < ms / CRAWL_MS;
+    return is_slow && table_messages(s) > MAILBOX_LONG_MESSAGES && !is_stuck(s);
+}
+
+void table_set_stuck(struct slot *s)
+{
+    uint32_t waiting = table_messages(s);
+    uint32_t count = waiting < MAILBOX_LONG_MESSAGES ? waiting : MAILBOX_LONG_MESSAGES;
+    atomic_store_explicit(&s->resumes_at, table_taken(s) + count, memory_order_relaxed);
 }
 
 bool table_next(const struct table *t, uint32_t *index, struct pid *pid)

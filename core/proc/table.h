@@ -15,6 +15,10 @@
 #define TABLE_MAX            (TABLE_CHUNK * 16384u)
 #define MAILBOX_MAX_MESSAGES 1000000u
 #define MAILBOX_MAX_BYTES    (256u * 1024u * 1024u)
+/* A mailbox is long if it exceeds either of these. Senders never pause for a shorter one. */
+#define MAILBOX_LONG_MESSAGES 1000u
+#define MAILBOX_LONG_BYTES    (64u << 20)
+#define MAILBOX_STUCK_MS      4000u /* a process that takes nothing, or crawls, for this long is stuck */
 
 struct proc;
 struct work_owner;
@@ -47,11 +51,10 @@ struct slot {
     _Atomic uint8_t killed;   /* a KILL has been posted to the process's thread */
     _Atomic uint8_t ending;   /* the process is certain to exit, or has been sent a KILL */
     /* This field and the next two are hints for back-pressure (vm/process/pressure.h). `taken` measures
-     * progress: it grows when the process dequeues a message from another thread, and when the process itself
-     * pauses as a sender. */
+     * progress: it grows when the process dequeues a message, and when the process itself pauses as a
+     * sender. */
     _Atomic uint32_t taken;
-    /* A sender normally pauses to let a slow receiver catch up. If this process made no progress during such
-     * a pause, senders do not pause for it again until `taken` reaches this value. */
+    /* A stuck process is not busy again until `taken` reaches this value; see table_set_stuck. */
     _Atomic uint32_t resumes_at;
     /* The slot index of the process that this process has called or is pausing for, or 0. */
     _Atomic uint32_t awaited;
@@ -262,7 +265,28 @@ static inline void table_give_back_local(struct slot *s, uint32_t bytes)
 {
     uint64_t here = atomic_load_explicit(&s->load_local, memory_order_relaxed);
     atomic_store_explicit(&s->load_local, here - LOAD_MESSAGE - bytes, memory_order_relaxed);
+    table_count_progress(s);
 }
+
+/* Like table_reserve_room for a mailbox that is full, but the message was already under way when its node was
+ * told to wait. For each of `links`, the mailbox may exceed its limit by the fraction that a full link is of
+ * the default limit. */
+bool table_overdraw_room(struct slot *s, uint32_t gen, uint32_t bytes, uint32_t links);
+
+/* The following functions are for back-pressure. Any thread may call them, and the results are only hints. */
+
+static inline uint32_t table_taken(const struct slot *s)
+{
+    return atomic_load_explicit(&s->taken, memory_order_relaxed);
+}
+/* True if senders should pause: the mailbox is long and more than half full, and the process is not stuck. A
+ * pause can make a sender miss a deadline, so it is reserved for a mailbox that is in danger of overflowing. */
+bool table_is_busy(const struct slot *s);
+/* True if the mailbox has many messages, and the process has taken fewer than two a second in the last `ms`.
+ * `taken` is its count at the beginning of that time. False for a process that is already stuck. */
+bool table_crawls(const struct slot *s, uint32_t taken, uint64_t ms);
+/* Marks the process as stuck, until it has taken the messages that are waiting now, or MAILBOX_LONG_MESSAGES. */
+void table_set_stuck(struct slot *s);
 
 /* Iterates over the pids of all live, visible processes in slot order. Set *index to 0 before the first call.
  * Returns false after the last process. */

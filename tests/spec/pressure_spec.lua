@@ -1,4 +1,4 @@
---- pressure_spec.lua - when a sender pauses for a receiver on another worker. Times are checked only on the simulated clock.
+--- pressure_spec.lua - when a sender pauses for a receiver on its own node. Times are checked only on the simulated clock.
 --- Covers: core/vm/process/pressure.c
 
 local dozor = require "dozor"
@@ -55,6 +55,18 @@ describe("a slow receiver loses nothing", function()
     equal(finish(pid), 400)
   end, WAIT_MS)
 
+  it("on the sender's worker, if it waits in its handler", function()
+    local pid = dozor.spawn("consumer", { { per_ms = 100 } }, { mailbox_limit = LIMIT })
+    flood(pid)
+    equal(finish(pid), CASTS)
+  end, WAIT_MS)
+
+  it("after one slow message", function()
+    local pid = consumer { wait_ms = is_simulated and 3000 or 700, waits = 1 }
+    flood(pid)
+    equal(finish(pid), CASTS)
+  end, WAIT_MS)
+
   it("with a limit in bytes", function()
     local pid = dozor.spawn("consumer", { { per_ms = 100 } }, { own_worker = true, mailbox_limit = { bytes = 2 ^ 22 } })
     flood(pid, CASTS, ("x"):rep(1000))
@@ -81,13 +93,32 @@ it("a stuck receiver causes one pause, and is protected again when it works", fu
   flood(pid, 1)
   equal(dozor.receive(WAIT_MS), "stuck")
   local took_ms = flood(pid, LIMIT - 1)
-  truthy(took_ms >= 490 and (took_ms < 700 or not is_simulated), took_ms .. " ms")
+  truthy(took_ms >= 3990 and (took_ms < 4200 or not is_simulated), took_ms .. " ms")
 
   dozor.send(gate, "open")
   equal(dozor.call(pid, "count", WAIT_MS), LIMIT)
   flood(pid)
   equal(finish(pid), LIMIT + CASTS)
 end, WAIT_MS)
+
+describe("a stuck receiver", function()
+  if not is_simulated then return end
+
+  it("is one that takes fewer than two of many messages a second", function()
+    local pid = consumer { wait_ms = 1000 }
+    truthy(flood(pid, LIMIT - 1) < 6000)
+    dozor.kill(pid)
+  end, WAIT_MS)
+
+  it("is protected again once it has taken the few large messages that were waiting", function()
+    local pid, file = consumer { wait_ms = 5000, waits = 1, per_ms = 1 }, ("x"):rep(2 ^ 20)
+    truthy(flood(pid, 140, file) >= 4000)
+    equal(dozor.call(pid, "count", WAIT_MS), 140)
+
+    flood(pid, 400, file)
+    equal(finish(pid), 540)
+  end, WAIT_MS)
+end)
 
 describe("a pause ends", function()
   if not is_simulated then return end

@@ -28,11 +28,12 @@
 #include "vm/process/unsent.h"
 #include "vm/process/wait.h"
 
-#define CALL_TIMEOUT_NS    5000000000ull
-#define ADDRESS_TIMEOUT_NS 15000000000ull
-#define LONG_MAILBOX       (4 * THREAD_SPARES) /* messages */
-#define PATH_WARNING_MS    10000u
-#define PATH_ADVICE        "to reach a supervisor's child, use dozor.address(supervisor, id)"
+#define CALL_TIMEOUT_NS     5000000000ull
+#define ADDRESS_TIMEOUT_NS  15000000000ull
+#define LONG_MAILBOX        (4 * THREAD_SPARES) /* messages */
+#define ROUTER_UNREAD_BYTES (1u << 20)          /* with more in its mailbox, a sender lets the router run */
+#define PATH_WARNING_MS     10000u
+#define PATH_ADVICE         "to reach a supervisor's child, use dozor.address(supervisor, id)"
 
 /* --- the outgoing messages of a durable process --- */
 
@@ -213,11 +214,35 @@ static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct 
     return pressure_after_send(L, vm, slot);
 }
 
-/* Gives way after a message for `receiver`, which was sent to `via`: the receiver itself, or the router. */
-static int after_addressed(lua_State *L, struct vm *vm, struct pid receiver, struct pid via)
+static bool begin_pause(lua_State *L, struct vm *vm, struct pid to, const struct named_dest *n)
+{
+    return vm->running && lua_isyieldable(L) && pressure_begin_pause(vm, to, n);
+}
+
+/* Gives way after a message that was sent straight to the process of an address. */
+static int after_addressed(lua_State *L, struct vm *vm, struct pid receiver)
 {
     struct slot *slot = rt_slot(vm->shared->rt, receiver);
-    return slot && pressure_is_behind(slot) ? pressure_after_send(L, vm, slot) : wait_after_send(L, vm, via);
+    if (slot)
+        return pressure_after_send(L, vm, slot);
+    if (pressure_has_busy_remote(vm) && begin_pause(L, vm, receiver, NULL))
+        return wait_park(L);
+    return wait_after_send(L, vm, receiver);
+}
+
+/* Gives way after a message that was sent to the router. `receiver` is PID_NONE if the address has no process. */
+static int after_routed(lua_State *L, struct vm *vm, struct pid receiver)
+{
+    if ((!pid_is_none(receiver) && begin_pause(L, vm, receiver, NULL)) ||
+        begin_pause(L, vm, vm->router, NULL))
+        return wait_park(L);
+
+    /* The router learns that it is busy only when it reads its mailbox. */
+    const struct slot *router = rt_slot(vm->shared->rt, vm->router),
+                      *slot = rt_slot(vm->shared->rt, receiver);
+    bool is_behind =
+        (router && table_bytes(router) > ROUTER_UNREAD_BYTES) || (slot && pressure_is_behind(slot));
+    return is_behind && vm->running ? wait_hand_over(L, vm) : wait_after_send(L, vm, vm->router);
 }
 
 /* Sends or casts to an address. A message that is held back always goes through the router, because the route
@@ -235,17 +260,20 @@ static int one_way_to_address(lua_State *L, struct vm *vm, enum msg_kind kind)
         /* A local error is a full mailbox, so the message is dropped. After a remote error, use the
          * router. */
         if (!err || nodes_is_self(&vm->shared->rt->nodes, to.node))
-            return after_addressed(L, vm, to, to);
+            return after_addressed(L, vm, to);
     }
 
     struct msg *m = address_forward(L, vm, 1, kind);
     m->trace = trace_ref(trace_current(vm));
-    if (holds)
-        return held_add(L, vm->running, &m, NULL);
+    if (holds) {
+        held_add(L, vm->running, &m, NULL);
+        vm->running->output.last->addressee = address_known_pid(L, vm, 1);
+        return 0;
+    }
 
     (void)proc_send(vm->thread, &m);
     msg_free(m);
-    return after_addressed(L, vm, address_known_pid(L, vm, 1), vm->router);
+    return after_routed(L, vm, address_known_pid(L, vm, 1));
 }
 
 /* True if the destination is a name that looks like a child's path, such as "rooms/1". */
@@ -322,6 +350,8 @@ static int one_way(lua_State *L, enum msg_kind kind)
         return lua_error(L);
     }
 
+    if (pressure_has_busy_remote(vm) && begin_pause(L, vm, to, remote ? &n : NULL))
+        return wait_park(L);
     return remote ? 0 : wait_after_send(L, vm, to);
 }
 

@@ -95,7 +95,7 @@ void co_clear(struct co *co)
 
     co->seen = NULL;
     co->sent = 0;
-    co->pause.receiver = NULL;
+    co->pause.kind = PAUSE_NONE;
     co->phase = PHASE_NONE;
     co->stage = 0;
     co->self_ending = co->refused = co->given = co->ended = false;

@@ -8,6 +8,7 @@
 #include "vm/codec/encode.h"
 #include "vm/state/error.h"
 #include "vm/codec/ident.h"
+#include "vm/process/pressure.h"
 #include "vm/state/lib.h"
 
 bool address_coerce(lua_State *L, int idx)
@@ -234,6 +235,27 @@ static int post(lua_State *L)
     return post_to(L, to, m, tap_is_open(vm_rt(L)) ? (uint64_t)lua_tonumber(L, 5) : 0);
 }
 
+/* busy_length(pid) -> the number of messages in the mailbox if it is busy, and this node is not stopping */
+static int busy_length(lua_State *L)
+{
+    uint32_t length = pressure_busy_length(vm_state(L), vm_check_pid(L, 1));
+    if (length == 0 || rt_is_stopping(vm_rt(L)))
+        return 0;
+
+    lua_pushnumber(L, length);
+    return 1;
+}
+
+/* set_router_queues(length, busy_for_ms): the router's senders pause for at most that long from now. */
+static int set_router_queues(lua_State *L)
+{
+    struct vm *vm = vm_state(L);
+    lua_Number busy_for_ms = luaL_checknumber(L, 2);
+    vm->router_queues.length = (uint32_t)luaL_checknumber(L, 1);
+    vm->router_queues.busy_until_ms = busy_for_ms > 0 ? env_now_ms(vm_rt(L)->env) + (uint64_t)busy_for_ms : 0;
+    return 0;
+}
+
 /* Sends the value at index 1 as a wakeup with this code, and pushes the result of `post`. */
 static int post_wakeup_to(lua_State *L, struct pid to, enum activation_code code)
 {
@@ -343,6 +365,8 @@ const luaL_Reg lib_address[] = {
     {"drop_routes_to", drop_routes_to},
     {"has_taken_all", has_taken_all},
     {"post", post},
+    {"busy_length", busy_length},
+    {"set_router_queues", set_router_queues},
     {"post_wakeup", post_wakeup},
     {"post_offer", post_offer},
     {"post_marker", post_marker},

@@ -1,14 +1,14 @@
-/* pressure.h - back-pressure within a node. After a send or a cast, the sender yields to a receiver with a long
- * mailbox. A yield gives no time to another worker, so the sender pauses for a receiver there that is far behind.
- * Owns:    struct pause of each coroutine, and the fields `awaited` and `resumes_at` of each slot.
+/* pressure.h - back-pressure. After a send or a cast, the sender yields to a receiver with a long mailbox. It
+ * pauses if the destination is busy, until that queue has become shorter. The destination may be a mailbox on
+ * this node (table_is_busy), one on another node (cluster/busy_mailboxes.h), or the queues of the worker's
+ * router (routing/router.lua).
+ * Owns:    struct pause of each coroutine, and the field `awaited` of each slot.
  * Threads: the sender's worker. What it reads of other workers' slots is only a hint.
  * Fails:   never. Without a pause, a full mailbox drops messages as usual. */
 #ifndef VM_PROCESS_PRESSURE_H
 #define VM_PROCESS_PRESSURE_H
 
 #include "vm/state/state.h"
-
-#define PRESSURE_BYTES (64u << 20) /* like VM_LONG_MAILBOX, for a few large messages */
 
 /* The rest of pressure_after_send. */
 int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver);
@@ -17,7 +17,7 @@ int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver);
 static inline bool pressure_is_behind(const struct slot *receiver)
 {
     uint64_t load = table_load(receiver);
-    return load / LOAD_MESSAGE > VM_LONG_MAILBOX || (load & LOAD_BYTES) > PRESSURE_BYTES;
+    return load / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES || (load & LOAD_BYTES) > MAILBOX_LONG_BYTES;
 }
 
 /* Call after a send or a cast to a process of this node. The calling C function must return the result to Lua. */
@@ -29,7 +29,24 @@ static inline int pressure_after_send(lua_State *L, struct vm *vm, struct slot *
     return pressure_give_way(L, vm, receiver);
 }
 
-/* Call instead of resuming a process whose `pause.receiver` is set. Returns true if it is waiting again. */
+/* False if no mailbox on another node is busy. relaxed: see set_received in cluster/busy_mailboxes.c. */
+static inline bool pressure_has_busy_remote(const struct vm *vm)
+{
+    return atomic_load_explicit(&vm->shared->rt->busy_remote_count, memory_order_relaxed) > 0;
+}
+
+/* Call after a send or a cast to `name`, or to `to` if that is NULL, where Lua can yield. If the sender must
+ * pause, begins that wait and returns true. The calling C function must then return wait_park to Lua. */
+bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest *name);
+
+/* Returns the number of messages in a busy mailbox on any node, or 0 if the mailbox is not busy. */
+uint32_t pressure_busy_length(const struct vm *vm, struct pid to);
+
+/* True if the process is being stopped or moved. A kill at its deadline would lose all that it has yet to send,
+ * so it must not spend its time in pauses. */
+bool pressure_has_deadline(const struct proc *p);
+
+/* Call instead of resuming a process whose `pause.kind` is set. Returns true if it is waiting again. */
 bool pressure_keeps_pausing(struct vm *vm, struct co *co);
 
 #endif

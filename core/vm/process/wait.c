@@ -123,7 +123,7 @@ int wait_after_send(lua_State *L, struct vm *vm, struct pid to)
 
     if (++co->sent < VM_SENDS) {
         struct slot *slot = nodes_is_self(&rt->nodes, to.node) ? table_find(&rt->table, to) : NULL;
-        if (!slot || table_messages(slot) <= VM_LONG_MAILBOX)
+        if (!slot || table_messages(slot) <= MAILBOX_LONG_MESSAGES)
             return 0;
     }
     return wait_hand_over(L, vm);

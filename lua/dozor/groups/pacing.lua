@@ -32,6 +32,8 @@ local WINDOW_MS = 100
 local REPLY_TIMEOUT_MS = 500
 -- Members that complete less work in half a window are stuck. This is 100 small messages, or one large one.
 local MIN_PROGRESS = 200 * 1024
+-- A durable sender's callers wait with it, so it pauses only for a backlog that is this much larger.
+local DURABLE_SLACK_MB = core.worker_memory_mb > 0 and math.min(64, core.worker_memory_mb / 4) or 64
 local MAX_GRANT = 2 ^ 20 -- applies if no node grants less, for example because all run an older release
 
 -- ------------------------------------------------------------------------------------------------ senders --
@@ -73,7 +75,7 @@ function M.wait_for_credit(name, group, contacts)
     local may_pause, reference_bytes, payload_bytes = core.may_pause()
     if not may_pause then return end
 
-    local request = { op = "credit", group = group, pid = core.self() }
+    local request = { op = "credit", group = group, pid = core.self(), is_durable = core.is_holding() or nil }
     request.reference_bytes, request.payload_bytes = reference_bytes, payload_bytes
     local timeout_ms = math.max(math.min(REPLY_TIMEOUT_MS, math.ceil(deadline - core.now())), 1)
     local grant = request_grant(name, request, contacts, timeout_ms)
@@ -116,6 +118,7 @@ end
 ---@field pid dozor.Pid the sender
 ---@field reference_bytes number of the broadcasts in the sender's own mailbox
 ---@field payload_bytes number of the same broadcasts
+---@field is_durable? true the sender is in a durable turn
 
 --- Adds a request to its group's window, and replies at once if it need not wait.
 ---@param windows table<string, dozor.groups.Window>
@@ -124,6 +127,11 @@ end
 ---@param from any
 function M.add_request(windows, request, is_member, from)
   local group = request.group
+  if request.is_durable then
+    local credit = core.group_backlog(group, DURABLE_SLACK_MB * 2 ^ 20)
+    if credit >= 0 then return process.reply(from, credit) end
+  end
+
   local window = windows[group]
     or { callers = {}, reference_bytes = 0, payload_bytes = 0, half_ends_at = core.now() + WINDOW_MS / 2 }
   if is_member then

@@ -428,6 +428,25 @@ static void frame_of_a_broadcast_matches_the_recording(void **state)
     world_fini(w);
 }
 
+static void frame_of_a_busy_mailbox_matches_the_recording(void **state)
+{
+    struct traffic t;
+    struct world *w = begin_traffic(&t, 2);
+    (void)state;
+    struct actor *a = host_actor(w, 0, 'A'), *b = host_actor(w, 1, 'B');
+    uint32_t bytes = MAILBOX_MAX_BYTES / 4 * 3;
+    assert_true(table_reserve_room(b->proc.slot, b->proc.pid.gen, bytes));
+
+    struct pid to = world_pid(w, 1, b->proc.pid, 0);
+    assert_int_equal(actor_send(&w->hosts[0].runtime.threads[1], MSG_CAST, a->proc.pid, to, 0, 1), 0);
+    world_settle(w);
+    expect_last(&t, CLUSTER_BUSY, "cluster_busy");
+    host_expect(w, 1, "B cast 1;");
+
+    table_give_back(b->proc.slot, bytes);
+    world_fini(w);
+}
+
 static void frames_of_a_global_name_match_the_recording(void **state)
 {
     struct traffic t;
@@ -594,6 +613,7 @@ int main(void)
         cmocka_unit_test(every_type_of_term_matches_the_recording),
         cmocka_unit_test(frames_of_a_remote_start_match_the_recording),
         cmocka_unit_test(frame_of_a_broadcast_matches_the_recording),
+        cmocka_unit_test(frame_of_a_busy_mailbox_matches_the_recording),
         cmocka_unit_test(frames_of_a_global_name_match_the_recording),
         cmocka_unit_test(frames_of_the_membership_match_the_recording),
         cmocka_unit_test(exchange_with_a_name_and_a_placement_matches_the_recording),

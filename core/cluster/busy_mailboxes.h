@@ -1,0 +1,50 @@
+/* busy_mailboxes.h - back-pressure between nodes. A node announces a busy mailbox (table_is_busy) to each node
+ * that sends to it, and that node's senders then pause (vm/process/pressure.h). The link keeps running, so
+ * other processes are not delayed.
+ * Owns:    the announcements that this node has made, those that it has received, and rt.busy_remote_count.
+ * Threads: any for busy_mailboxes_length, and the system thread for the rest.
+ * Fails:   an announcement is lost if memory runs out. A full mailbox then drops messages as usual. */
+#ifndef CLUSTER_BUSY_MAILBOXES_H
+#define CLUSTER_BUSY_MAILBOXES_H
+
+#include "base/hash.h"
+#include "cluster/routes.h"
+
+struct busy_mailboxes {
+    struct rt *rt;
+    struct thread *system;
+    struct routes *routes;
+    struct list made;
+    uint64_t check_ms;     /* the time of the next check of both kinds of announcement */
+    pthread_rwlock_t lock; /* protects `received`, which only the system thread changes */
+    struct map received;   /* by busy_mailboxes_key */
+};
+
+void busy_mailboxes_init(struct busy_mailboxes *b, struct thread *system, struct routes *routes);
+void busy_mailboxes_fini(struct busy_mailboxes *b);
+
+/* Identifies a destination within its node, as its senders know it: by `name`, or by `pid` if that is NULL. */
+static inline uint64_t busy_mailboxes_id(struct pid pid, const char *name, size_t name_len)
+{
+    return name ? hash_fnv64(name, name_len) : table_key(pid);
+}
+
+/* Identifies a destination within the cluster. `node` is any number of its host. */
+static inline uint64_t busy_mailboxes_key(const struct nodes *nodes, uint32_t node, uint64_t id)
+{
+    return hash_mix(hash_mix(id) + nodes_resolve(nodes, node));
+}
+
+/* Announces a busy process to `node`, which has sent it a message under `id`. Returns the number of other
+ * announcements of that process to other nodes. */
+uint32_t busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, struct pid receiver, uint64_t id);
+/* Handles the body of a CLUSTER_BUSY frame from `node`. Errors: ERR_FORMAT. */
+int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_t *body, size_t len);
+/* Returns the number of messages in a busy mailbox on another node, or 0 if the mailbox is not busy. */
+uint32_t busy_mailboxes_length(struct busy_mailboxes *b, uint64_t key);
+
+/* Renews, withdraws and expires announcements. busy_mailboxes_next returns the time of the next tick. */
+void busy_mailboxes_tick(struct busy_mailboxes *b, uint64_t now_ms);
+uint64_t busy_mailboxes_next(const struct busy_mailboxes *b);
+
+#endif

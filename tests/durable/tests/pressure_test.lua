@@ -1,0 +1,154 @@
+--- pressure_test.lua - senders wait for a busy receiver on another node, for the router, and after a durable turn. The pauses
+--- between the processes of one node are tested in tests/spec/pressure_spec.lua.
+
+local dozor = require "dozor"
+local test = require "dozor.test"
+
+local LIMIT, HOUR_MS = 4000, 3600000
+local FILE = ("x"):rep(2 ^ 20)
+
+local function consumer(options, node, name)
+  return dozor.spawn("consumer", { options }, { node = node, name = name, mailbox_limit = LIMIT })
+end
+
+--- Casts at a pace that a link can carry without a queue of its own, but no consumer. Returns the time of the slowest cast.
+local function flood(dest, count, message)
+  local slowest_ms = 0
+  for n = 1, count do
+    local began = dozor.now()
+    dozor.cast(dest, message or "work")
+    slowest_ms = math.max(slowest_ms, dozor.now() - began)
+    if n % 100 == 0 then dozor.sleep(1) end
+  end
+  return slowest_ms
+end
+
+--- A full mailbox refuses the call.
+local function count_of(dest)
+  return test.eventually(function() return dozor.call(dest, "count", HOUR_MS) end, HOUR_MS)
+end
+
+local function in_parallel(count, fn)
+  for i = 1, count do dozor.spawn(fn, { i }, { monitor = true }) end
+  for _ = 1, count do test.equal(dozor.receive(HOUR_MS).reason, "normal") end
+end
+
+local function stuck_consumer(node)
+  return consumer({ gate = dozor.spawn(function() dozor.sleep "infinity" end) }, node)
+end
+
+test("a slow receiver on another node loses nothing, by pid, by name and by address", function()
+  local node = test.start_node()
+  local child = { id = "c", name = "slow", behavior = "consumer", args = { { per_ms = 10 } }, mailbox_limit = LIMIT }
+  child.node_selector = { node = node }
+  dozor.supervisor.start { name = "app", children = { child } }
+
+  local address = dozor.address("app", "c")
+  test.equal(count_of(address), 0)
+  for i, dest in ipairs { dozor.whereis(address), { name = "slow", node = node }, address } do
+    flood(dest, 3 * LIMIT)
+    test.equal(count_of(dest), i * 3 * LIMIT)
+  end
+end)
+
+test("each of many busy receivers on another node is protected", function()
+  local node = test.start_node()
+  in_parallel(40, function()
+    local pid = dozor.spawn("consumer", { { per_ms = 10 } }, { node = node, mailbox_limit = 2400 })
+    for n = 1, 4000 do
+      dozor.cast(pid, n)
+      if n % 50 == 0 then dozor.sleep(1) end
+    end
+    test.equal(count_of(pid), 4000)
+  end)
+end)
+
+test("a stuck receiver on another node holds up its sender for a few seconds, once", function()
+  local pid, began = stuck_consumer(test.start_node()), dozor.now()
+  assert(flood(pid, 2 * LIMIT) <= 2100)
+
+  local took_ms = dozor.now() - began
+  assert(took_ms >= 3900 and took_ms < 4500, took_ms)
+  dozor.kill(pid)
+end)
+
+test("a pause ends when the receiver's node is lost", function()
+  local node = test.start_node()
+  local pid = stuck_consumer(node)
+  dozor.spawn(function()
+    dozor.sleep(500)
+    test.crash_node(node)
+  end)
+
+  local slowest_ms = flood(pid, LIMIT)
+  assert(slowest_ms > 400 and slowest_ms < 1100, slowest_ms)
+end)
+
+test("a pause for one receiver delays no message to its neighbours", function()
+  local node = test.start_node()
+  local busy, other = stuck_consumer(node), consumer({}, node)
+  dozor.spawn(flood, { busy, LIMIT })
+  dozor.sleep(1000)
+
+  test.equal(flood(other, 500), 0)
+  test.equal(dozor.call(other, "count", 100), 500)
+  dozor.kill(busy)
+end)
+
+test("a durable process waits after its commit, for a receiver on any node and by any destination", function()
+  dozor.supervisor.start_shared { name = "mailers", child_template = { behavior = "bulk_mailer" } }
+  local child = { id = "c", behavior = "consumer", args = { { per_ms = 1 } }, mailbox_limit = LIMIT }
+  dozor.supervisor.start { name = "app", children = { child } }
+  local mailer, address = dozor.ref("mailers", "m", HOUR_MS), dozor.address("app", "c")
+  test.equal(count_of(address), 0)
+
+  for _, dest in ipairs { consumer { per_ms = 1 }, address, consumer({ per_ms = 1 }, test.start_node()) } do
+    for _ = 1, 60 do
+      mailer:mail { to = dest, count = 100 }
+      dozor.sleep(5)
+    end
+    test.equal(count_of(dest), 6000)
+  end
+
+  local near = consumer { per_ms = 10 }
+  mailer:mail { to = near, count = 2 * LIMIT }
+  test.equal(count_of(near), 2 * LIMIT)
+end)
+
+test("the router feeds a child that has started late at that child's pace", function()
+  local child = { behavior = "consumer", args = { { per_ms = 10, start_ms = 1000 } }, mailbox_limit = LIMIT }
+  dozor.supervisor.start_shared { name = "late", child_template = child }
+
+  local address = dozor.address("late", "c")
+  flood(address, 3 * LIMIT)
+  test.equal(count_of(address), 3 * LIMIT)
+end)
+
+test("a sender waits while the router's queues keep moving", function()
+  dozor.spawn("consumer", { { call_ms = 50 } }, { name = "registry" })
+  local child = { behavior = "consumer", args = { { asks = "registry" } }, start_timeout_ms = "infinity" }
+  dozor.supervisor.start_shared { name = "late", child_template = child }
+
+  for id = 1, 300 do dozor.cast(dozor.address("late", tostring(id)), FILE) end
+  for id = 1, 300 do test.equal(count_of(dozor.address("late", tostring(id))), 1) end
+end)
+
+test("an unavailable address holds up its sender once, and the senders to other addresses hardly at all", function()
+  local never = { behavior = "consumer", args = { { start_ms = HOUR_MS } }, start_timeout_ms = "infinity", shutdown_timeout_ms = 1 }
+  dozor.supervisor.start_shared { name = "dead", child_template = never }
+  dozor.supervisor.start_shared { name = "alive", child_template = { behavior = "consumer" } }
+
+  local took_ms
+  dozor.spawn(function()
+    local began = dozor.now()
+    flood(dozor.address("dead", "c"), 150, FILE)
+    took_ms = dozor.now() - began
+  end)
+
+  for id = 1, 60 do
+    assert(flood(dozor.address("alive", tostring(id)), 1, FILE) < 100)
+    dozor.sleep(100)
+  end
+  assert(took_ms and took_ms >= 3900 and took_ms < 4500, took_ms)
+  test.equal(count_of(dozor.address("alive", "60")), 1)
+end)

@@ -1,0 +1,159 @@
+#include "world.h"
+#include "net/hello.h"
+
+#define LIMIT 4000u
+
+/* Host 0 sends to a process on host 1, whose mailbox is filled by reservations alone. */
+struct scene {
+    struct world w;
+    struct actor *sender;
+    struct slot *slot;
+    struct pid receiver; /* as host 0 knows it */
+    uint32_t reserved;
+};
+
+static void set_length(struct scene *s, uint32_t length)
+{
+    for (; s->reserved < length; s->reserved++)
+        assert_true(table_reserve_room(s->slot, s->receiver.gen, 1));
+    for (; s->reserved > length; s->reserved--)
+        table_give_back(s->slot, 1);
+}
+
+static void begin(struct scene *s, uint16_t version, uint32_t length)
+{
+    world_init(&s->w, 2);
+    s->w.net.version = version;
+    world_mesh(&s->w);
+
+    struct actor *receiver = host_actor(&s->w, 1, 'B');
+    s->sender = host_actor(&s->w, 0, 'A');
+    s->slot = receiver->proc.slot;
+    s->receiver = world_pid(&s->w, 1, receiver->proc.pid, 0);
+    s->reserved = 0;
+    table_set_limits(s->slot, LIMIT, 0);
+    set_length(s, length);
+
+    struct thread *t = &s->w.hosts[0].runtime.threads[1];
+    assert_int_equal(actor_send(t, MSG_CAST, s->sender->proc.pid, s->receiver, 0, 1), 0);
+    world_settle(&s->w);
+    host_expect(&s->w, 1, "B cast 1;");
+}
+
+static void end(struct scene *s)
+{
+    set_length(s, 0);
+    world_fini(&s->w);
+}
+
+static uint32_t announced(struct scene *s)
+{
+    struct rt *rt = &s->w.hosts[0].runtime.rt;
+    uint64_t key = busy_mailboxes_key(&rt->nodes, s->receiver.node, busy_mailboxes_id(s->receiver, NULL, 0));
+    uint32_t length = rt->ports.busy_length(rt->ports.remote, key);
+    assert_int_equal(atomic_load(&rt->busy_remote_count), length > 0);
+    return length;
+}
+
+static void length_is_announced_while_the_mailbox_is_more_than_half_full(void **state)
+{
+    struct scene s;
+    (void)state;
+    begin(&s, NET_VERSION_NEWEST, 3000);
+    assert_int_equal(announced(&s), 3000);
+
+    set_length(&s, 2500);
+    world_run(&s.w, 20);
+    assert_int_equal(announced(&s), 2500);
+
+    set_length(&s, LIMIT / 2);
+    world_run(&s.w, 20);
+    assert_int_equal(announced(&s), 0);
+    end(&s);
+}
+
+static void announcement_is_renewed_until_the_receiver_is_stuck(void **state)
+{
+    struct scene s;
+    (void)state;
+    begin(&s, NET_VERSION_NEWEST, 3000);
+    world_run(&s.w, MAILBOX_STUCK_MS - 100);
+    assert_int_equal(announced(&s), 3000);
+
+    world_run(&s.w, 200);
+    assert_int_equal(announced(&s), 0);
+    assert_false(table_is_busy(s.slot));
+
+    set_length(&s, 3000 - MAILBOX_LONG_MESSAGES);
+    set_length(&s, 3000);
+    assert_true(table_is_busy(s.slot));
+    end(&s);
+}
+
+static void announcement_expires_without_its_renewals(void **state)
+{
+    struct scene s;
+    (void)state;
+    begin(&s, NET_VERSION_NEWEST, 3000);
+    mem_net_mute(&s.w.net, 0, 1, true);
+    world_run(&s.w, 400);
+    assert_int_equal(announced(&s), 3000);
+
+    world_run(&s.w, 200);
+    assert_int_equal(announced(&s), 0);
+    mem_net_mute(&s.w.net, 0, 1, false);
+    end(&s);
+}
+
+static void peer_with_an_older_protocol_gets_no_announcement(void **state)
+{
+    struct scene s;
+    (void)state;
+    begin(&s, BUSY_VERSION - 1, 3000);
+    world_run(&s.w, 200);
+    assert_int_equal(announced(&s), 0);
+    host_expect(&s.w, 0, "");
+    end(&s);
+}
+
+static void each_further_waiting_node_may_overdraw_half_of_the_limit(void **state)
+{
+    struct scene s;
+    (void)state;
+    begin(&s, NET_VERSION_NEWEST, 3000);
+    struct busy_mailboxes *busy = &s.w.hosts[1].cluster->router.busy;
+    assert_int_equal(busy_mailboxes_announce(busy, 0, s.receiver, table_key(s.receiver)), 1);
+
+    set_length(&s, LIMIT);
+    while (table_overdraw_room(s.slot, s.receiver.gen, 1, 1))
+        s.reserved++;
+    assert_int_equal(s.reserved, LIMIT + LIMIT / 2);
+    end(&s);
+}
+
+static void malformed_announcement_is_refused(void **state)
+{
+    static const uint8_t too_short[] = {0x92, 1, 1}, negative[] = {0x93, 1, 1, 0xff};
+    struct scene s;
+    (void)state;
+    begin(&s, NET_VERSION_NEWEST, 0);
+
+    struct busy_mailboxes *busy = &s.w.hosts[0].cluster->router.busy;
+    assert_int_equal(busy_mailboxes_receive(busy, s.receiver.node, too_short, sizeof too_short), ERR_FORMAT);
+    assert_int_equal(busy_mailboxes_receive(busy, s.receiver.node, negative, sizeof negative), ERR_FORMAT);
+    assert_int_equal(announced(&s), 0);
+    end(&s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(length_is_announced_while_the_mailbox_is_more_than_half_full),
+        cmocka_unit_test(announcement_is_renewed_until_the_receiver_is_stuck),
+        cmocka_unit_test(announcement_expires_without_its_renewals),
+        cmocka_unit_test(peer_with_an_older_protocol_gets_no_announcement),
+        cmocka_unit_test(each_further_waiting_node_may_overdraw_half_of_the_limit),
+        cmocka_unit_test(malformed_announcement_is_refused),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

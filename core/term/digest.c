@@ -1,5 +1,6 @@
 #include "term/digest.h"
 
+#include <math.h>
 #include <string.h>
 
 #include "base/assert.h"
@@ -11,30 +12,33 @@ static uint64_t combine(uint64_t first, uint64_t second)
     return hash_mix(hash_mix(first + 1) ^ second);
 }
 
-static uint64_t digest_next(struct read *r);
+static uint64_t digest_next(struct read *r, bool is_saved);
 
 /* The digests of the entries are added, so the result does not depend on their order. */
-static uint64_t digest_table(struct read *r, const struct value *table)
+static uint64_t digest_table(struct read *r, const struct value *table, bool is_saved)
 {
     uint64_t sum = 0;
     for (uint32_t i = 0; i < table->as.count; i++) {
-        uint64_t key = table->type == TERM_MAP ? digest_next(r) : combine(TERM_INT, i + 1);
-        sum += combine(key, digest_next(r));
+        uint64_t key = table->type == TERM_MAP ? digest_next(r, is_saved) : combine(TERM_INT, i + 1);
+        sum += combine(key, digest_next(r, is_saved));
     }
     return combine(TERM_MAP, sum);
 }
 
-static uint64_t digest_next(struct read *r)
+static uint64_t digest_next(struct read *r, bool is_saved)
 {
     struct value v;
     uint64_t bits;
     int err = read_next(r, &v);
     ASSERT(!err);
 
+    if (is_saved && v.type == TERM_FLOAT && (v.as.number == 0 || isnan(v.as.number)))
+        return combine(v.as.number == 0 ? TERM_INT : TERM_FLOAT, 0);
+
     switch (v.type) {
     case TERM_ARRAY:
     case TERM_MAP:
-        return digest_table(r, &v);
+        return digest_table(r, &v, is_saved);
     case TERM_NIL:
     case TERM_BOOL:
         return combine(v.type, v.as.boolean);
@@ -53,5 +57,12 @@ uint64_t digest_of(const uint8_t *data, size_t len)
 {
     struct read r;
     read_init(&r, data, len);
-    return digest_next(&r);
+    return digest_next(&r, false);
+}
+
+uint64_t digest_of_saved(const uint8_t *data, size_t len)
+{
+    struct read r;
+    read_init(&r, data, len);
+    return digest_next(&r, true);
 }

@@ -12,5 +12,7 @@
 /* Returns the digest of a value that has passed term_check. An array has the same digest as a map with the
  * keys 1..n. */
 uint64_t digest_of(const uint8_t *data, size_t len);
+/* Like digest_of, but ignores what a store does not preserve: the sign of zero, and the bits of a NaN. */
+uint64_t digest_of_saved(const uint8_t *data, size_t len);
 
 #endif

@@ -95,7 +95,6 @@ uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
 
 /* --- creating a state --- */
 
-/* A loader for package.loaders. Returns the embedded module as a function, whose environment is upvalue 1, or
  * a "not found" string. */
 static int search_embedded(lua_State *L)
 {
@@ -247,7 +246,6 @@ static void boot(lua_State *L, struct vm *vm)
 static void make_error_meta(lua_State *L, struct vm *vm)
 {
     lua_newtable(L);
-    vm->error_meta_address = lua_topointer(L, -1);
     lua_pushvalue(L, -1);
     lua_setfield(L, LUA_REGISTRYINDEX, "dozor.error");
     vm->error_meta = luaL_ref(L, LUA_REGISTRYINDEX);

@@ -8,7 +8,7 @@ endfunction()
 
 dz_shell_test(up LABELS first_tier)
 dz_shell_test(format4 LABELS first_tier)
-foreach(name cli check profile coverage debugger loading variables watch openapi fatal)
+foreach(name cli check profile coverage debugger loading variables saved_objects watch openapi fatal)
   dz_shell_test(${name})
 endforeach()
 foreach(name environment output operate_queue operate_workflows project store_versions)

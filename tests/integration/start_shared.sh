@@ -264,29 +264,6 @@ LUA
   curl -sf -o /dev/null "127.0.0.1:$port/" || fail "it was ready before its server"
 }
 
-what_a_restart_would_lose_is_logged_once_however_late_it_appears() {
-  write losses.lua <<'LUA'
-local dozor = require "dozor"
-dozor.behaviors.register("cart", {
-  durable = { "lines", "last" },
-  init = function() return { lines = {} } end,
-  handle_call = function(n, cart)
-    if n == 500 then cart.last = cart.lines end
-    if n == 501 then cart.last = nil end
-    if n > 510 then cart.lines[n - 510] = setmetatable({}, {}) end
-    return true
-  end,
-})
-dozor.supervisor.start_shared { name = "carts", child_template = { behavior = "cart" } }
-for n = 1, 520 do dozor.call(dozor.address("carts", "a"), n) end
-dozor.shutdown(0)
-LUA
-  timeout 30 "$dozor" run --store memory "$work/losses.lua" >"$work/losses.log" 2>&1 || fail "exit code $?"
-  expect losses "'cart' saves one table as both state.last and state.lines"
-  expect losses "'cart' saves state.lines[1], whose metatable"
-  [ "$(grep -c "'cart' saves" "$work/losses.log")" = 2 ] || fail "a mistake was logged again"
-}
-
 misspelt_durable_fields_and_behaviour_names_are_logged() {
   write typos.lua <<'LUA'
 local dozor = require "dozor"
@@ -343,7 +320,6 @@ LUA
 run_tests \
   a_shutdown_that_runs_out_of_time_leaves_every_child_always_on \
   misspelt_durable_fields_and_behaviour_names_are_logged \
-  what_a_restart_would_lose_is_logged_once_however_late_it_appears \
   seedless_first_node_finds_its_peers_and_their_state_after_a_restart \
   nodes_without_a_shared_supervisor_join_through_the_store_if_they_expect_others \
   a_node_that_leaves_reports_every_child_that_it_has_moved \

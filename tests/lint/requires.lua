@@ -41,6 +41,7 @@ local COMPUTED = {
   ["lua/dozor/runtime/release/modules.lua"] = "the user's modules",
   ["lua/dozor/runtime/release/code.lua"] = "the user's modules",
   ["lua/dozor/compute/runner.lua"] = "the user's modules",
+  ["lua/dozor/store/class_names.lua"] = "the user's modules",
   ["lua/dozor/testing/stubs.lua"] = "the user's modules",
   ["lua/dozor/inspect/workflow_replayer.lua"] = "the user's modules",
   ["lua/dozor/control/serve.lua"] = "the files that commands.lua names",

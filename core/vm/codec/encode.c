@@ -421,7 +421,7 @@ static inline void note_table(struct encoder *e, const GCtab *t)
 {
     struct buf *b = &e->vm->met;
     const GCtab *meta = tabref(t->metatable);
-    if (meta && meta != e->vm->list_meta && meta != e->vm->error_meta_address)
+    if (meta && meta != e->vm->list_meta)
         e->losses->metatables++;
 
     uintptr_t address = (uintptr_t)t;

@@ -34,7 +34,7 @@ enum encode_flag {
 void encode_value(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out);
 /* The properties of a value that its encoded form does not preserve. */
 struct encode_losses {
-    uint32_t metatables;     /* the tables with a metatable, other than JSON lists and dozor's errors */
+    uint32_t metatables;     /* the tables with a metatable, other than JSON lists */
     bool has_repeated_table; /* a table occurs twice, and is decoded as two tables */
 };
 /* Appends a saved state as an item of a list. `idx` must be positive. */

@@ -1,19 +1,20 @@
---- metatables.lua - the metatables in a durable state, which a record cannot contain. A *shape* remembers
---- where `init` has put them, so that a restore can put them back.
+--- metatables.lua - the metatables that `init` gives a durable state. A *shape* remembers where they are, so
+--- that a restore can put them back, and a record need not name them.
 
 local core = require "dozor.core"
 
 local M = {}
 
 local metatable_of, set_metatable = debug.getmetatable, debug.setmetatable -- these ignore `__metatable`
-local LIST, ERROR = core.json_list, debug.getregistry()["dozor.error"]
+local LIST = core.json_list
 
 ---@class dozor.store.Shape a table of the initial state that has a metatable, or contains one that has
 ---@field metatable? table
 ---@field [integer] any a key and the shape of its value, for each such field
 
---- A list or an error has the same contents without its metatable. The encoder does not count these either.
-local function is_custom(metatable) return metatable ~= nil and metatable ~= LIST and metatable ~= ERROR end
+--- A record marks its lists by itself. The encoder does not count their metatable either.
+local function is_custom(metatable) return metatable ~= nil and metatable ~= LIST end
+M.is_custom = is_custom
 
 local function shape_of(value, shapes)
   if shapes[value] ~= nil then return shapes[value] end
@@ -41,7 +42,7 @@ end
 ---@return dozor.store.Shape?
 function M.shape_of(value) return type(value) == "table" and shape_of(value, {}) or nil end
 
---- Gives the tables of a restored value their metatables. One that `upgrade` has given another keeps it.
+--- Gives the tables of a restored value their metatables. One that already has another keeps it.
 ---@param shape dozor.store.Shape
 ---@param value any
 function M.restore(shape, value)
@@ -71,51 +72,18 @@ local function maintain(shape, value)
 end
 M.maintain = maintain
 
-local function shape_at(shape, key)
-  for i = 1, shape and #shape or 0, 2 do
-    if shape[i] == key then return shape[i + 1] end
-  end
-end
-
-local function path_to(path, key)
-  if type(key) ~= "string" then return ("%s[%s]"):format(path, tostring(key)) end
-  if #key > 64 then return ("%s[a key of %d bytes]"):format(path, #key) end
-  return (key:find "^[%a_][%w_]*$" and "%s.%s" or "%s[%q]"):format(path, key)
-end
-
----@class dozor.store.Loss a table that a restore would not bring back as it is
----@field path string such as "state.lines[2]"
----@field field any the first key of the path; nil for the state itself
----@field twin? string another path to the same table; nil if the loss is that of its metatable
-
---- Calls `report` for each table that occurs twice, or whose metatable is not in the shape.
+--- Adds the tables whose metatables `restore` would give back to the set `placed`, and returns that set.
 ---@param shape? dozor.store.Shape
----@param value table
----@param report fun(loss: dozor.store.Loss)
-function M.find_losses(shape, value, report)
-  local first_places = {}
+---@param value any
+---@param placed table<table, true>
+function M.find_placed(shape, value, placed)
+  if not shape or type(value) ~= "table" then return placed end
 
-  local function visit(node, current, place)
-    local first = first_places[current]
-    if first then
-      if place.path < first.path then -- the order of `next` differs between processes
-        first, place = place, first
-      end
-      return report { path = first.path, field = first.field, twin = place.path }
-    end
-    first_places[current] = place
-
-    local metatable = metatable_of(current)
-    if is_custom(metatable) and not (node and rawequal(node.metatable, metatable)) then report(place) end
-
-    for key, inner in next, current do
-      if type(inner) == "table" then
-        visit(shape_at(node, key), inner, { path = path_to(place.path, key), field = place.field or key })
-      end
-    end
+  if rawequal(metatable_of(value), shape.metatable) then placed[value] = true end
+  for i = 1, #shape, 2 do
+    M.find_placed(shape[i + 1], rawget(value, shape[i]), placed)
   end
-
-  visit(shape, value, { path = "state" })
+  return placed
 end
 
 return M

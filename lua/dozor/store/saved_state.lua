@@ -1,12 +1,15 @@
 --- saved_state.lua - converts between a durable behaviour's state and the value of its record. The value is
 --- the packed list { behaviour, version, known fields, saved fields }. A known field that is not among the
 --- saved fields was nil. A field that is not known was added to the code after the save, and keeps its value
---- from `init`.
+--- from `init`. The list of known fields may have the key `identities` (identities.lua), which version 1.1 of
+--- dozor ignores.
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
+local diagnostics = require "dozor.runtime.diagnostics"
 local errors = require "dozor.runtime.errors"
+local identities = require "dozor.store.identities"
 local redaction = require "dozor.runtime.redaction"
 local log = require "dozor.log"
 local metatables = require "dozor.store.metatables"
@@ -212,12 +215,33 @@ function M.refusal(key, saved, name, behavior)
   return { code = "saved_by_newer", message = text:format(key, saved.version, version) }
 end
 
---- Runs the behaviour's `upgrade` on a record of an older version.
+local STALE_IDENTITIES = "a record of '%s' was changed by another program or an older dozor, so its tables "
+  .. "have lost their metatables and their sharing"
+local MISSING_CLASS = "a record of '%s' needs the metatable '%s', which the code lacks; restore that name, "
+  .. "or raise `version` and set a metatable in `upgrade`"
+
+--- Gives a record's tables their metatables, and joins those that were one table.
+local function restore_identities(saved, behavior, is_current)
+  local described = saved.known.identities
+  if not described then return end
+
+  saved.known.identities = nil
+  if not identities.fits(described, saved.fields) then
+    return diagnostics.warn_once(STALE_IDENTITIES:format(saved.behavior))
+  end
+
+  local missing = identities.restore(behavior, described, saved.fields, is_current)
+  if missing then diagnostics.report(MISSING_CLASS:format(saved.behavior, missing)) end
+end
+
+--- Turns a record's data into the tables that were saved, and runs `upgrade` on those of an older version.
 ---@param saved dozor.store.Saved
 ---@param needs_table? boolean the current version's state is a table, so any other result is an accident
 ---@return dozor.store.Saved
 function M.upgrade(saved, behavior, needs_table)
-  if saved.version >= (behavior.version or 1) then return saved end
+  local is_current = saved.version >= (behavior.version or 1)
+  restore_identities(saved, behavior, is_current)
+  if is_current then return saved end
 
   local upgraded = behavior.upgrade and behavior.upgrade(saved.fields, saved.version)
   if needs_table and upgraded ~= nil and type(upgraded) ~= "table" then
@@ -234,6 +258,7 @@ end
 -- ------------------------------------------------------------------------------------------------ writing --
 
 ---@class dozor.store.Layout how one process's state is packed
+---@field behavior table
 ---@field head string the packed part of the value that precedes the saved fields
 ---@field names? string[] the durable fields, or nil if the whole state is durable
 ---@field is_durable? table<string, true> `names` as a set
@@ -259,7 +284,8 @@ end
 function M.layout(name, behavior)
   local names = behavior.durable ~= true and behavior.durable or nil
   local head = head_of(name, behavior.version or 1, names or {})
-  local layout = { head = head, names = names, watch = state_diagnostics.new(name, behavior) }
+  local layout =
+    { behavior = behavior, head = head, names = names, watch = state_diagnostics.new(name, behavior) }
 
   layout.is_durable = names and util.set_of(names)
   layout.picked = names and {}
@@ -277,7 +303,17 @@ local function saved_part(layout, state)
   return layout.picked
 end
 
---- Returns the record's value for a state, and reports what a restore would not bring back.
+--- Adds the identities of the saved tables to the head of a record's value.
+local function with_identities(layout, saved, value)
+  local described, lost = identities.describe(layout.behavior, layout.shape, saved)
+  if lost then state_diagnostics.refuse_metatable(layout.watch, layout.behavior, saved, lost) end
+
+  local name, version, known = unpack(core.unpack(layout.head .. pack(false)))
+  known.identities = described
+  return head_of(name, version, known) .. value:sub(#layout.head + 1)
+end
+
+--- Returns the record's value for a state. Raises `bad_message` if the state cannot be saved.
 ---@param layout dozor.store.Layout
 ---@return string
 function M.value(layout, state)
@@ -285,9 +321,7 @@ function M.value(layout, state)
   local restorable = shape and metatables.maintain(shape, saved) or 0
   local value, metatable_count, has_repeated_table = pack_state(saved, layout.head)
 
-  if metatable_count > restorable or has_repeated_table then
-    state_diagnostics.report_losses(watch, shape, saved)
-  end
+  if metatable_count > restorable or has_repeated_table then value = with_identities(layout, saved, value) end
   if watch.unset then state_diagnostics.check_names(watch, state) end
   return value
 end
@@ -366,9 +400,15 @@ local function restore_whole(name, behavior, layout, state, saved)
     end
   end
 
-  if saved and merges then util.merge(state, saved.fields) end
+  if saved and merges then
+    local metatable = debug.getmetatable(saved.fields)
+    util.merge(state, saved.fields)
+    if metatables.is_custom(metatable) then debug.setmetatable(state, metatable) end
+  end
   if saved and not merges then state = saved.fields end
-  return state, { head = head_of(name, behavior.version or 1, known), watch = layout.watch }, is_complete
+
+  local head = head_of(name, behavior.version or 1, known)
+  return state, { behavior = behavior, head = head, watch = layout.watch }, is_complete
 end
 
 --- Restores the listed durable fields. Fields that only newer code of the same version knows are preserved

@@ -5,7 +5,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local log = require "dozor.log"
-local metatables = require "dozor.store.metatables"
+local errors = require "dozor.runtime.errors"
 local diagnostics = require "dozor.runtime.diagnostics"
 local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
@@ -14,10 +14,8 @@ local M = {}
 
 local FIRST_SEARCHES, SEARCH_EVERY = 100, 1000
 
-local LOST_METATABLE = "the behaviour '%s' saves %s, whose metatable a restart would lose; only a table that "
-  .. "has the same metatable at the same place in the initial state gets it back"
-local REPEATED_TABLE = "the behaviour '%s' saves one table as both %s and %s, which a restart would turn "
-  .. "into two tables; save a copy or a key in one of the places"
+local LOST_METATABLE = "the behaviour '%s' saves %s, whose metatable a restart would lose; define that "
+  .. "metatable, or its functions, in a variable at the top of a file"
 local MISSPELT_FIELD = "the durable field '%s' is not set, but a similar field is; did you mean '%s'?"
 
 ---@class dozor.store.Watch shared by the processes of one behaviour on one worker
@@ -26,14 +24,13 @@ local MISSPELT_FIELD = "the durable field '%s' is not set, but a similar field i
 ---@field is_durable? table<string, true> nil if the whole state is durable
 ---@field unset? string[] the durable fields that no search has found with a value; nil if there are none
 ---@field name_turns integer how many turns have ended while there were `unset` fields
----@field lossy_turns integer how many turns have ended with a loss
----@field is_reported table<string, true>
+---@field has_reported_metatable? true
 
 ---@param name string
 ---@param behavior table
 ---@return dozor.store.Watch
 function M.new(name, behavior)
-  local watch = { name = name, name_turns = 0, lossy_turns = 0, is_reported = {} }
+  local watch = { name = name, name_turns = 0 }
   watch.is_testing = core.crash_count() ~= false
   if behavior.durable == true then return watch end
 
@@ -46,26 +43,37 @@ local function is_search_due(watch, turns)
   return watch.is_testing or turns <= FIRST_SEARCHES or turns % SEARCH_EVERY == 0
 end
 
---- A path may contain data, such as a user's name, so production reports only one for each durable field.
----@param watch dozor.store.Watch
----@param loss dozor.store.Loss
-local function report_loss(watch, loss)
-  local template = loss.twin and REPEATED_TABLE or LOST_METATABLE
-  local key = template .. (watch.is_durable and loss.field or "")
-  if watch.is_reported[key] and not watch.is_testing then return end
-
-  watch.is_reported[key] = true
-  diagnostics.report(template:format(watch.name, loss.path, loss.twin))
+local function step_to(key)
+  if type(key) ~= "string" then return ("[%s]"):format(tostring(key)) end
+  if #key > 64 then return ("[a key of %d bytes]"):format(#key) end
+  return (key:find "^[%a_][%w_]*$" and ".%s" or "[%q]"):format(key)
 end
 
---- Reports the metatables that are not in the shape, and the tables that occur twice.
+--- Returns the path from `value` to a table in it, such as ".lines[2]", or nil.
+local function path_to(value, wanted)
+  if rawequal(value, wanted) then return "" end
+  for key, inner in next, value do
+    local rest = type(inner) == "table" and path_to(inner, wanted)
+    if rest then return step_to(key) .. rest end
+  end
+end
+
+--- Raises `bad_message` for a table whose metatable cannot be saved. Only reports it if the behaviour has
+--- `restored`, which may set that metatable again. A path may contain data, such as a user's name, so
+--- production reports only the first.
 ---@param watch dozor.store.Watch
----@param shape? dozor.store.Shape
+---@param behavior table
 ---@param saved table the saved part of the state
-function M.report_losses(watch, shape, saved)
-  watch.lossy_turns = watch.lossy_turns + 1
-  if not is_search_due(watch, watch.lossy_turns) then return end
-  metatables.find_losses(shape, saved, function(loss) report_loss(watch, loss) end)
+---@param lost table
+function M.refuse_metatable(watch, behavior, saved, lost)
+  if watch.has_reported_metatable and not watch.is_testing then return end
+
+  local path = "state" .. path_to(saved, lost)
+  local text = LOST_METATABLE:format(watch.name, path)
+  if not behavior.restored then errors.raise("bad_message", text, { path = path }) end
+
+  watch.has_reported_metatable = true
+  diagnostics.report(text)
 end
 
 --- Returns the unsaved field of the state of which the durable `field` is probably a misspelling.

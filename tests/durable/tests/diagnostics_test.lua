@@ -36,13 +36,6 @@ local function contains(text, part) assert(text:find(part, 1, true), ("%q is not
 
 local function refused(part, fn, ...) contains(test.raises("bad_argument", fn, ...).message, part) end
 
---- Asserts that the test would have failed with this text.
-local function reported(part)
-  local crashes, first = core.take_crashes()
-  assert(crashes > 0, "nothing was reported")
-  contains(first, part)
-end
-
 --- Returns the warnings that this worker logs while `fn` runs.
 local function warnings_of(fn)
   local log, texts = require "dozor.log", {}
@@ -83,31 +76,7 @@ for _, durable in ipairs { true, { "lines", "deep", "tags" } } do
     run(function(cart) cart.tags = {} end)
     test.equal(run(tags), "[]")
   end)
-
-  test("with " .. name .. ", any other metatable is reported with its path", function()
-    start { durable = durable, init = init }
-    run(function(cart) cart.deep[2] = { ["a b"] = lines() } end)
-    reported(("'probe%d' saves state.deep[2]["):format(count))
-    run(function(cart) cart.lines, cart.deep[2] = {}, lines() end, "as many as before")
-    reported "saves state.deep[2], whose metatable"
-    run(function(cart) cart.lines = setmetatable({}, {}) end, "another one")
-    reported "saves state.lines, whose metatable"
-  end)
 end
-
-test("a table that is saved twice is reported, among any number of others", function()
-  start { durable = { "all", "last" } }
-  for _, size in ipairs { 1, 2, 7, 5000 } do
-    run(function(cart)
-      cart.all = {}
-      for i = 1, size do cart.all[i] = { i } end
-      cart.last = { size }
-    end, "size " .. size)
-    test.equal(core.take_crashes(), 0)
-    run(function(cart) cart.last = cart.all[size] end, "size " .. size)
-    reported(("one table as both state.all[%d] and state.last"):format(size))
-  end
-end)
 
 test("lists, errors, and whatever is not saved may have metatables and occur twice", function()
   start { durable = { "list", "err" } }

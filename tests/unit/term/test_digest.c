@@ -38,6 +38,16 @@ static void different_values_have_different_digests(void **state)
             assert_true(digests[i] != digests[k]);
 }
 
+#define SAVED_DIGEST(text) digest_of_saved((const uint8_t *)(text), sizeof(text) - 1)
+
+static void a_saved_value_has_one_zero_and_one_nan(void **state)
+{
+    (void)state;
+    assert_true(SAVED_DIGEST("\x91\xcb\x80\0\0\0\0\0\0\0") == DIGEST("\x91\x00"));
+    assert_true(SAVED_DIGEST("\xcb\xff\xf8\0\0\0\0\0\0") == SAVED_DIGEST("\xcb\x7f\xf8\0\0\0\0\0\0"));
+    assert_true(SAVED_DIGEST("\xcb\x7f\xf8\0\0\0\0\0\0") != SAVED_DIGEST("\x00"));
+}
+
 /* Stores contain digests, so a change of the algorithm would turn repeated calls into id_conflict. */
 static void the_digest_of_a_value_never_changes(void **state)
 {
@@ -48,6 +58,7 @@ static void the_digest_of_a_value_never_changes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_saved_value_has_one_zero_and_one_nan),
         cmocka_unit_test(the_order_of_keys_does_not_matter),
         cmocka_unit_test(different_values_have_different_digests),
         cmocka_unit_test(the_digest_of_a_value_never_changes),

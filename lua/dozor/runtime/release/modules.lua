@@ -23,6 +23,9 @@ local is_bypassed = false
 --- `package.loaded`.
 M.private_names = setmetatable({}, { __mode = "k" })
 
+--- module table or function -> module name, for the Lua files of all releases.
+M.names = setmetatable({}, { __mode = "k" })
+
 -- --------------------------------------------------------------------------------------- running a module --
 
 --- Creates the environment of a module. It behaves like `_G`, but has the copy's own `require`. If the
@@ -121,6 +124,9 @@ local function run(copy, chunk, name)
   module_globals.restore(hidden)
   if not copy.release and not sources.readings[core.current()] then module_globals.show(globals) end
   if not ok then error(value, 0) end
+
+  local module = value or loaded[name]
+  if type(module) == "table" or type(module) == "function" then M.names[module] = M.names[module] or name end
   return value
 end
 

@@ -1,0 +1,176 @@
+--- identities_test.lua - a restart keeps the metatables of a saved state, and its shared tables. Run: dozor test tests/durable
+
+local core = require "dozor.core"
+local dozor = require "dozor"
+local identities = require "dozor.store.identities"
+local saved_state = require "dozor.store.saved_state"
+local test = require "dozor.test"
+
+local S = dozor.supervisor
+
+local Line = { __metatable = "protected" }
+Line.__index = Line
+function Line:total() return self.price * 2 end
+
+local kinds = { Coupon = { __index = { total = function() return -1 end } } }
+local function zero() return 0 end
+
+local function line(price) return setmetatable({ price = price }, Line) end
+
+local count, turn = 0, nil
+
+--- Starts a behaviour whose calls run the function `turn`, and which can reach the classes above.
+local function start(behavior)
+  count = count + 1
+  behavior.init = behavior.init or function() return {} end
+  behavior.handle_call = function(_, state) return turn(state, line, kinds, zero) or true end
+  dozor.behaviors.register("cart" .. count, behavior)
+  S.start_shared { name = "carts", child_template = { behavior = "cart" .. count } }
+end
+
+local function run(fn)
+  turn = fn
+  return dozor.call(dozor.address("carts", "a"), true, { retry = true })
+end
+
+local function after_restart(fn)
+  turn = nil -- its variables must not help to find a class
+  S.restart_child("carts", "a")
+  return run(fn)
+end
+
+for _, durable in ipairs { true, { "lines", "last", "by_name" } } do
+  local name = durable == true and "durable = true" or "a list of fields"
+
+  test("with " .. name .. ", each object keeps its own class", function()
+    start { durable = durable }
+    run(function(cart) cart.lines = { line(3), setmetatable({}, kinds.Coupon), { price = line(5) } } end)
+    run(function(cart) table.insert(cart.lines, 1, table.remove(cart.lines, 2)) end)
+
+    test.equal(after_restart(function(cart)
+      local lines = cart.lines
+      return { lines[1]:total(), lines[2]:total(), lines[3].total == nil, lines[3].price:total() }
+    end), { -1, 6, true, 10 })
+  end)
+
+  test("with " .. name .. ", one table stays one, and equal tables stay two", function()
+    start { durable = durable }
+    run(function(cart)
+      cart.lines = { { tags = {} }, { tags = {} }, line(1) }
+      cart.last, cart.by_name = cart.lines[2], { tea = cart.lines[3], tags = cart.lines[2].tags }
+    end)
+
+    for _ = 1, 2 do
+      test.equal(after_restart(function(cart)
+        local lines, by_name = cart.lines, cart.by_name
+        return { cart.last == lines[2], cart.last == lines[1], by_name.tags == lines[2].tags, by_name.tea == lines[3] }
+      end), { true, false, true, true })
+    end
+  end)
+end
+
+test("a turn that only makes a table shared, or a copy again, is saved", function()
+  start { durable = { "a", "b" } }
+  local function is_shared(cart) return { cart.a == cart.b } end
+  run(function(cart) cart.a, cart.b = { 1 }, { 1 } end)
+
+  run(function(cart) cart.b = cart.a end)
+  test.equal(after_restart(is_shared), { true })
+  run(function(cart) cart.b = { 1 } end)
+  test.equal(after_restart(is_shared), { false })
+end)
+
+test("a metatable that is made for each object is restored from its fields", function()
+  start { durable = { "line", "counts" } }
+  run(function(cart)
+    cart.line = setmetatable({ price = 4 }, { __index = Line, kind = "line" })
+    cart.counts = setmetatable({}, { __index = zero })
+  end)
+  test.equal(after_restart(function(cart) return { cart.line:total(), getmetatable(cart.line).kind, cart.counts.tea } end), { 8, "line", 0 })
+end)
+
+test("a state keeps the class that a handler has given it", function()
+  start { durable = true }
+  run(function(cart) setmetatable(cart, Line).price = 7 end)
+  test.equal(after_restart(function(cart) return cart:total() end), 14)
+end)
+
+test("a saved error still converts to its text", function()
+  start { durable = { "err" } }
+  local text = run(function(cart)
+    cart.err = select(2, pcall(dozor.sleep, "long"))
+    return tostring(cart.err)
+  end)
+  test.equal(after_restart(function(cart) return tostring(cart.err) end), text)
+end)
+
+local function add_closure(cart) cart.lines = { ["a b"] = setmetatable({}, { __index = function() return cart end }) } end
+
+test("a metatable that cannot be found again fails its turn, which saves nothing", function()
+  test.expect_crash 'saves state.lines["a b"], whose metatable'
+  start { durable = { "lines" } }
+  run(function(cart) cart.lines = { 1 } end)
+
+  test.raises("call_failed", run, add_closure)
+  test.equal(run(function(cart) return cart.lines end), { 1 })
+end)
+
+test("such a metatable is only reported if `restored` may set it again", function()
+  start { durable = { "lines" }, restored = function() end }
+  run(add_closure)
+
+  local crashes, first = core.take_crashes()
+  assert(crashes > 0 and first:find("whose metatable", 1, true), first)
+  test.equal(after_restart(function(cart) return cart.lines end), { ["a b"] = {} })
+end)
+
+-- ------------------------------------------------------------------------------------------------------------------ other code
+
+local function value_of(behavior, state) return saved_state.value(saved_state.layout("cart", behavior), state) end
+
+local function fields_of(behavior, value) return saved_state.upgrade(saved_state.decode(value), behavior).fields end
+
+test("a record without objects or shared tables has no description", function()
+  test.equal(saved_state.decode(value_of({ durable = { "a" } }, { a = { {}, dozor.json.list() } })).known, { "a" })
+end)
+
+test("the description does not depend on the order in which keys were added", function()
+  local shared, forwards, backwards = line(1), {}, {}
+  for i = 1, 50 do
+    forwards["key " .. i], forwards[i * 7] = shared, { i }
+    backwards["key " .. 51 - i], backwards[(51 - i) * 7] = shared, { 51 - i }
+  end
+  test.equal(identities.describe({ new = line }, nil, forwards), (identities.describe({ new = line }, nil, backwards)))
+end)
+
+test("upgrade gets the objects", function()
+  local value = value_of({ durable = true, new = line }, { first = line(2) })
+  local function upgrade(old) return { total = old.first:total() } end
+  test.equal(fields_of({ version = 2, upgrade = upgrade, new = line }, value), { total = 4 })
+end)
+
+test("code that lacks a class reports it, and keeps it in the record for code that has it", function()
+  local with, without = { durable = true, new = line }, { durable = true }
+  local state = fields_of(without, value_of(with, { first = line(2) }))
+  local crashes, first = core.take_crashes()
+  assert(crashes == 1 and first:find("needs the metatable ':Line'", 1, true), first)
+
+  state.first.price = 3
+  test.equal(fields_of(with, value_of(without, state)).first:total(), 6)
+end)
+
+test("two variables of one name give neither its name", function()
+  local function class()
+    local meta = { __index = function() end }
+    return function() return setmetatable({}, meta) end
+  end
+  local behavior = { durable = true, new_a = class(), new_b = class() }
+  test.raises("bad_message", value_of, behavior, { behavior.new_b() })
+end)
+
+test("a description is not applied to data that an older dozor has changed", function()
+  local behavior = { durable = true, new = line }
+  local saved = saved_state.decode(value_of(behavior, { line(2), { price = 9 } }))
+  table.remove(saved.fields, 1)
+  test.equal(fields_of(behavior, saved_state.encode(saved))[1].total, nil)
+end)

@@ -18,6 +18,7 @@
 #include "vm/codec/ready.h"
 #include "vm/process/handlers.h"
 #include "vm/hooks/interrupt.h"
+#include "vm/lib/environment.h"
 #include "vm/lib/io.h"
 #include "vm/process/lib_timer.h"
 #include "vm/lib/uv.h"
@@ -95,6 +96,7 @@ uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
 
 /* --- creating a state --- */
 
+/* A loader for package.loaders. Returns the embedded module as a function, whose environment is upvalue 1, or
  * a "not found" string. */
 static int search_embedded(lua_State *L)
 {
@@ -360,6 +362,7 @@ static int setup(lua_State *L)
     traceback_open(L);
     interrupt_wrap_libraries(L);
     release_wrap_files(L);
+    environment_wrap_getenv(L);
     vm_add_searcher(L);
 
     boot(L, vm);

@@ -13,6 +13,7 @@ local ports = require "dozor.runtime.ports"
 local core_request = require "dozor.runtime.request"
 local sources = require "dozor.runtime.release.sources"
 local spawn = require "dozor.runtime.spawn"
+local unset_user = require "dozor.runtime.release.unset_user"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -133,6 +134,7 @@ function M.spawn(what, args, opts)
     check.fail("what", WHAT, what)
   end
 
+  if what == "program" or what == "pool" then unset_user.mark(what, args) end
   if opts ~= nil then return spawn_with(what, args, opts) end
   local pid, has_begun = core_spawn(what, args)
   if pid then return pid end

@@ -254,7 +254,65 @@ LUA
   ! says node "sending its signal" || fail "PostgreSQL was signalled"
 }
 
+# Each way tries to create a file as root.
+unset_variable_does_not_run_a_program_as_root() {
+  write unset.lua <<'LUA'
+local dozor = require "dozor"
+local S, user = dozor.supervisor, os.getenv "APP_USER"
+local function job() return { { command = "id -un >>open/unset", ready = { exit = 0 }, user = user } } end
+local template = { behavior = "program", restart = "temporary" }
+S.start_shared { name = "jobs", child_template = template }
+
+for _, start in ipairs {
+  function() dozor.spawn("program", job()) end,
+  function() S.start { children = { { id = "job", behavior = "program", restart = "temporary", args = job() } } } end,
+  function() S.start_child(S.start { child_template = template }, job()) end,
+  function() S.ensure_child("jobs", "a", job()) end,
+} do
+  local ok, err = pcall(start)
+  print(ok and "started" or tostring(err):match "unset variable" or err)
+end
+dozor.shutdown(0)
+LUA
+  run 0 "$dozor" run --store memory unset.lua
+  [ "$(grep -c '^unset variable$' out.log)" = 4 ] && [ ! -e open/unset ] || fail "a program was not refused"
+
+  run 0 env APP_USER=root "$dozor" run --store memory unset.lua
+  [ "$(grep -c '^started$' out.log)" = 4 ] || fail "a program of root was refused"
+}
+
+unset_variable_of_a_config_does_not_run_a_program_as_root() {
+  mkdir -p behaviors
+  write behaviors/job.lua <<'LUA'
+return function(settings)
+  return { children = { { id = "job", behavior = "program", args = { { command = "touch open/config", user = settings.name } } } } }
+end
+LUA
+  for child in 'behavior = "program", args = { { command = "touch open/config", user = os.getenv "APP_USER" } }' \
+    'supervisor = "job", args = { { name = os.getenv "APP_USER" } }'; do
+    echo "return { nodes = { { id = 'a@127.0.0.1:$(free_port)' } }, supervisors = { { children = { { id = 'job', $child } } } } }" >cluster.lua
+    run 1 "$dozor" up --node a cluster.lua
+    expect err "unset variable"
+    [ ! -e open/config ] || fail "the program has run"
+  done
+}
+
+program_without_a_user_on_purpose_runs_as_root() {
+  write purpose.lua <<'LUA'
+local dozor = require "dozor"
+local function start(command, user) dozor.spawn("program", { { command = command, ready = { exit = 0 }, user = user } }) end
+start(os.getenv "APP_COMMAND" or "true")
+
+local database = { user = os.getenv "APP_DATABASE_USER" }
+dozor.spawn("program", { { command = "true", ready = { exit = 0 }, env = database } })
+LUA
+  run 0 "$dozor" run purpose.lua
+}
+
 run_tests \
+  unset_variable_does_not_run_a_program_as_root \
+  unset_variable_of_a_config_does_not_run_a_program_as_root \
+  program_without_a_user_on_purpose_runs_as_root \
   env_file_is_read_with_the_rights_of_the_programs_user \
   postgresql_stops_cleanly_through_its_stop_command \
   program_has_the_groups_and_variables_of_its_user \

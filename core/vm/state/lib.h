@@ -16,10 +16,11 @@
 #include <lauxlib.h>
 
 extern const luaL_Reg lib_activity[], lib_address[], lib_behavior[], lib_broadcast[], lib_cluster[],
-    lib_crypto[], lib_durable[], lib_error[], lib_events[], lib_tap[], lib_group[], lib_http[], lib_io[],
-    lib_json[], lib_link[], lib_log[], lib_message[], lib_metrics[], lib_name[], lib_output[], lib_process[],
-    lib_program[], lib_release[], lib_sim[], lib_snapshot[], lib_start[], lib_supervisor[], lib_timer[],
-    lib_trace[], lib_uv[], lib_wait[], lib_yield[], lib_coverage[], lib_profile[];
+    lib_crypto[], lib_durable[], lib_environment[], lib_error[], lib_events[], lib_tap[], lib_group[],
+    lib_http[], lib_io[], lib_json[], lib_link[], lib_log[], lib_message[], lib_metrics[], lib_name[],
+    lib_output[], lib_process[], lib_program[], lib_release[], lib_sim[], lib_snapshot[], lib_start[],
+    lib_supervisor[], lib_timer[], lib_trace[], lib_uv[], lib_wait[], lib_yield[], lib_coverage[],
+    lib_profile[];
 
 /* The functions that need no host, and which commands and the store's agent therefore have too. */
 extern const luaL_Reg lib_encoding[], lib_error_hostless[];

@@ -122,7 +122,7 @@ end
 --- True if the program gets this variable of the node's environment.
 local function is_inherited(name, options)
   if options.setpriv then return PUBLIC_VARIABLES[name] or name:find "^LC_" end
-  return not (name == "PGPASSWORD" or name:find "^DOZOR_" or name:find "^OTEL_EXPORTER_OTLP_.*HEADERS$")
+  return not (name == "PGPASSWORD" or name:find "^_?DOZOR_" or name:find "^OTEL_EXPORTER_OTLP_.*HEADERS$")
 end
 
 --- Returns the program's environment, as a table of strings by name.

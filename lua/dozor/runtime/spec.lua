@@ -4,6 +4,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
+local unset_user = require "dozor.runtime.release.unset_user"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -36,11 +37,12 @@ local function with_inherited(fields)
 end
 
 --- Returns a supervisor or child spec in which all inherited fields, including those of option tables, are
---- stored directly. The argument is not modified.
+--- stored directly. Only `unset_user.mark` may modify the argument.
 ---@param spec table
 ---@return table
 function M.flatten(spec)
   local copy = with_inherited(spec)
+  unset_user.mark(copy.behavior, copy.args or copy)
   for i = 1, #NESTED do
     local nested = copy[NESTED[i]]
     if type(nested) == "table" and getmetatable(nested) then

@@ -60,6 +60,26 @@ describe("program", function()
     end
   end)
 
+  it("has no value of env on a command line, even under a name that a shell would drop", function()
+    local value = "hidden 'a' \\c # ${HOME}"
+    local pid = start { command = { "sleep", "100" }, env = { ["db.password"] = value, ["-x"] = "hidden" } }
+    local os_pid = dozor.call(pid, "status").pid
+    local function read(process, name)
+      local file = assert(io.open(("/proc/%d/%s"):format(process, name)))
+      return file:read "*a", file:close()
+    end
+    wait_until(function() return read(os_pid, "comm") == "sleep\n" end)
+
+    contains(read(os_pid, "environ"), "db.password=" .. value .. "\0")
+    equal(read(os_pid, "environ"):find "ASSIGNMENT", nil)
+    local group = assert(io.popen("pgrep -g " .. os_pid))
+    for member in group:lines() do
+      equal(read(member, "cmdline"):find "hidden", nil)
+    end
+    group:close()
+    dozor.stop(pid)
+  end)
+
   it("gets long numbers and any variable, and can open /dev/stdout", function()
     local _, ref = start { command = { "printenv", "a.b", "missing" }, env = { ["a.b"] = 123456789012345 } }
     equal(down(ref).message, "printenv exited with code 1: 123456789012345")

@@ -141,13 +141,24 @@ end
 --- Returns the directory and the environment of the shell that starts the program, and an env(1) prefix for
 --- the variables that the shell would drop.
 function M.prepare_for_own_user(options)
-  local early, late = {}, { "/usr/bin/env", "--" }
+  local early, late = {}, {}
   for name, value in pairs(environment_of(options)) do
-    -- An inherited value may be a secret, which must not appear in a command line without need.
     local is_late = options.env and options.env[name] and not is_shell_name(name)
     table.insert(is_late and late or early, name .. "=" .. value)
   end
-  return options.cwd, early, #late > 2 and late or {}
+  if not late[1] then return options.cwd, early, {} end
+
+  local lacks_references = (dozor.uv.fs_realpath "/usr/bin/env" or ""):find "/busybox$"
+  if lacks_references then return options.cwd, early, { "/usr/bin/env", "--", unpack(late) } end
+
+  -- As for another user, env(1) reads each assignment from a variable, and not from its command line.
+  local removals, references = {}, {}
+  for i, assignment in ipairs(late) do
+    table.insert(early, ("ASSIGNMENT_%d=%s"):format(i, assignment))
+    removals[i], references[i] = "-u ASSIGNMENT_" .. i, ("${ASSIGNMENT_%d}"):format(i)
+  end
+  local words = table.concat(removals, " ") .. " -- " .. table.concat(references, " ")
+  return options.cwd, early, { "/usr/bin/env", "-S", words }
 end
 
 --- Like prepare_for_own_user, but the prefix applies cwd and all variables, after the change of user. If root

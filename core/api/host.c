@@ -53,6 +53,7 @@ static void set_defaults(dz_host_options *options)
     options->max_turn_ms = DZ_MAX_TURN_DEFAULT;
     options->spin_us = (unsigned)s.spin_us;
     options->shutdown_timeout_ms = s.shutdown_timeout_ms;
+    options->store_flush = s.store_flush;
     options->log_level = "info";
     options->log_format = "text";
     options->log_fd = STDERR_FILENO;

@@ -542,12 +542,22 @@ static void freeze(void *ctx, int host, uint64_t until_ns)
     env->busy_until_ns[THREAD_SYSTEM] = until_ns + sim_rand_below(&run->rand, 2) * SIM_MS;
 }
 
+/* True if another running host uses the same store. The database loses power only with its last user. */
+static bool is_store_in_use(const struct sim_run *run, int host)
+{
+    for (int i = 0; i < (int)run->options.up->node_count; i++)
+        if (i != host && run->nodes[i] && has_database(run, i))
+            return has_database(run, host);
+    return false;
+}
+
 static void crash(void *ctx, int host, bool power_cut)
 {
     struct sim_run *run = ctx;
     struct buf *will = &run->wills[host].bytes;
     if (power_cut) {
-        sim_disk_cut_power(disk_of(run, host, VM_FILE_STORE), &run->rand);
+        if (!is_store_in_use(run, host))
+            sim_disk_cut_power(disk_of(run, host, VM_FILE_STORE), &run->rand);
     } else if (!is_store_broken(run, host)) {
         int err = buf_append(&disk_of(run, host, VM_FILE_DEATHS)->bytes, will->data, will->len);
         ASSERT(err == OK);

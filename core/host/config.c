@@ -150,7 +150,7 @@ const struct field host_fields[HOST_FIELDS] = {
     {"store", FIELD_OWN, .read = read_store, .value = "WHERE",
      .help = "where to save state: a directory (default dozor-state), postgresql://... or memory"},
     {"store_flush", FIELD_BOOL, .at = HOST(store_flush), .value = "BOOL",
-     .help = "if true, sync each change to disk so that it survives a power failure"},
+     .help = "sync each change to disk before its reply, so that it survives a power cut (default true)"},
     {"store_connections", FIELD_COUNT, .at = HOST(store_connections), .least = 0, .most = CONNECTIONS_MAX,
      .value = "N",
      .help = "connections that save to PostgreSQL, up to 32 (default 0: a quarter of the workers, 1 to 8)"},
@@ -171,6 +171,7 @@ void host_settings_init(struct host_settings *s)
     s->spin_us = DEFAULT_SPIN_US;
     s->shutdown_timeout_ms = DEFAULT_SHUTDOWN_MS;
     s->log_level = LOG_INFO;
+    s->store_flush = true;
 }
 
 int host_settings_read(struct host_settings *s, struct fields *x, struct read *r)

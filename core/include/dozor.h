@@ -200,8 +200,8 @@ typedef struct dz_host_options {
     /* Where durable behaviours save their state: a directory, "postgresql://..." or "memory". Default (also
      * for NULL): the directory dozor-state next to the script. The directory is created on first use. */
     const char *store;
-    /* If nonzero, each commit waits until its data is synced to disk. With the default, 0, the data is synced
-     * within a second. */
+    /* With the default, 1, each commit waits until its data is synced to disk. With 0, a power cut can lose
+     * the last second of changes. */
     int store_flush;
     /* The path of the `dozor` executable, which a host with a store starts as a helper process (the agent).
      * By default (also for NULL), the executable is looked up in PATH. */

@@ -172,18 +172,18 @@ int fsync(int fd) { return flush(SYS_fsync, fd); }
 int fdatasync(int fd) { return flush(SYS_fdatasync, fd); }
 C
 
-# flushes NAME BOOL: how many there are while 30 changes are saved one after another.
+# flushes NAME [OPTION...]: how many there are while 30 changes are saved one after another.
 flushes() {
   FLUSHES="$work/$1.flushes" LD_PRELOAD="$work/count_flushes.so" ASAN_OPTIONS="${ASAN_OPTIONS:-}:verify_asan_link_order=0" \
-    run 0 "$dozor" run --store "$work/$1" --store-flush "$2" "$work/count.lua" 30
+    run 0 "$dozor" run --store "$work/$1" "${@:2}" "$work/count.lua" 30
   expect out "answer 30"
   wc -c <"$work/$1.flushes"
 }
 
-store_flush_syncs_each_change_before_its_reply() {
+each_change_is_synced_before_its_reply_unless_store_flush_is_off() {
   cc -shared -fPIC -o "$work/count_flushes.so" "$work/count_flushes.c" || fail "cannot compile"
   local each once_a_second
-  each="$(flushes each true)" once_a_second="$(flushes seldom false)"
+  each="$(flushes each)" once_a_second="$(flushes seldom --store-flush false)"
   [ "$each" -ge 30 ] || fail "30 changes were flushed $each times"
   [ "$once_a_second" -lt 30 ] || fail "without it they were flushed $once_a_second times, so this shows nothing"
 }
@@ -744,7 +744,7 @@ run_tests \
   every_checkpointed_child_that_is_killed_for_memory_is_reported \
   stopping_node_saves_the_checkpoints_of_a_well_filled_worker \
   large_state_is_logged_once_with_its_largest_field \
-  store_flush_syncs_each_change_before_its_reply \
+  each_change_is_synced_before_its_reply_unless_store_flush_is_off \
   shutdown_does_not_wait_for_an_unavailable_store \
   operator_can_view_move_and_delete_saved_state \
   child_is_pending_while_the_store_is_unavailable \

@@ -787,11 +787,14 @@ claims_and_flushed_saves_override_asynchronous_commit_and_notices_are_logged() {
   ask "CREATE FUNCTION report() RETURNS trigger LANGUAGE plpgsql AS \$\$ BEGIN
       RAISE NOTICE 'version % is %', NEW.version, current_setting('synchronous_commit'); RETURN NEW; END \$\$;
     CREATE TRIGGER report BEFORE UPDATE ON lazy_record FOR EACH ROW EXECUTE FUNCTION report()"
-  lazy "$work/count.lua" 5
+  lazy --store-flush false "$work/count.lua" 5
   expect err "version 0 is on"
   expect err "version 1 is off"
-  lazy --store-flush true "$work/count.lua" 5
+  lazy "$work/count.lua" 5
   expect err "version 6 is on"
+  expect err "version 10 is on"
+  PGOPTIONS="-c synchronous_commit=remote_apply" lazy "$work/count.lua" 5
+  expect err "version 11 is remote_apply"
   ! grep -v '^{.*}$' "$work/err.log" || fail "a line of the log is not JSON"
 }
 

@@ -77,6 +77,9 @@ if(TARGET dozor-bin)
     dz_sim_test(lua_swarm_${first} LABELS release_only
       COMMAND dozor-bin sim --swarm --first ${first} --runs ${swarm_share} --jobs 1 --nodes 3 ${swarm})
   endforeach()
+  dz_sim_test(lua_swarm_power LABELS release_only COMMAND dozor-bin sim --runs 3 --jobs 1 --faults power --nodes 3 ${swarm})
+  dz_sim_test(lua_swarm_unflushed LABELS release_only PASS_REGULAR_EXPRESSION "a change is lost" ENVIRONMENT SWARM=none
+    COMMAND dozor-bin sim --runs 6 --jobs 1 --faults power --time-ms 20000 --calm-ms 40000 ${lua}/unflushed.lua)
   # scripts/nightly runs thousands of each. A script for --upgrade has the same relative path in both folders.
   set(workflows --nodes 3 --time-ms 15000 --calm-ms 25000 workflows.lua)
   set(upgrade --upgrade workflows/old --no-rollback)

@@ -5,7 +5,6 @@ local core = require "dozor.core"
 local agent = require "dozor.store.agent"
 local buffer = require "string.buffer"
 local history_check = require "dozor.store.history_check"
-local location = require "dozor.store.location"
 local store_operations = require "dozor.store.common.operations"
 local process = require "dozor.process"
 local queue_check = require "dozor.store.queue_check"
@@ -159,7 +158,6 @@ local function open_database()
   end
 
   file = sim_file.open("store", apply)
-  local flush = core.store_flush or location.url() ~= nil
 
   local function attempt(batch)
     local entry = { batch = batch, leases = {} }
@@ -167,7 +165,7 @@ local function open_database()
       entry.leases[id] = true
     end
 
-    if not store_operations.only_reads(batch) then return file:add(entry, flush) end
+    if not store_operations.only_reads(batch) then return file:add(entry, core.store_flush) end
     return file:is_writable() and apply(entry)
   end
 

@@ -6,4 +6,4 @@ for i, name in ipairs { "a", "b", "c" } do
   nodes[i] = { id = ("%s@127.0.0.1:%d"):format(name, 4500 + i), script = "ledgers_node.lua" }
 end
 
-return { host = { store = "dozor-state", store_flush = true }, nodes = nodes }
+return { host = { store = "dozor-state" }, nodes = nodes }

@@ -27,6 +27,7 @@ static void null_options_select_the_defaults(void **state)
     assert_int_equal(o.workers, 0);
     assert_int_equal(o.max_turn_ms, DZ_MAX_TURN_DEFAULT);
     assert_int_equal(o.spin_us, 20);
+    assert_int_equal(o.store_flush, 1);
     assert_string_equal(o.log_level, "info");
     assert_int_equal(o.log_fd, STDERR_FILENO);
     assert_int_equal(o.behavior_count, 0);

@@ -162,7 +162,7 @@ static const char counter[] =
     "second are'\n"
     "end)\n";
 
-static void saved_state_survives_a_crash_and_with_store_flush_a_power_cut(void **state)
+static void saved_state_survives_a_power_cut_unless_store_flush_is_off(void **state)
 {
     struct simulated *s = *state;
     simulated_cluster(s, 1, counter);
@@ -170,7 +170,6 @@ static void saved_state_survives_a_crash_and_with_store_flush_a_power_cut(void *
     s->options.kinds = 1u << SIM_CRASH | 1u << SIM_POWER | 1u << SIM_STORE;
     assert_int_equal(play(s).failed, 0); /* with a database as the store */
     strcpy(s->up.host.store, "a directory");
-    s->up.host.store_flush = true;
     for (s->options.seed = 1; s->options.seed < 4; s->options.seed++)
         assert_int_equal(play(s).failed, 0);
     s->up.host.store_flush = false;
@@ -197,7 +196,7 @@ int main(void)
         simulated_test(failed_node_restarts_only_during_the_fault_phase),
         simulated_test(node_that_exits_with_zero_need_not_restart),
         simulated_test(crashed_nodes_restart),
-        simulated_test(saved_state_survives_a_crash_and_with_store_flush_a_power_cut),
+        simulated_test(saved_state_survives_a_power_cut_unless_store_flush_is_off),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -201,8 +201,9 @@ static void an_option_is_the_same_from_the_command_line_and_from_a_map(void **st
     assert_int_equal(host_settings_set(&s, "store", "redis://here", &error), ERR_CONFIG);
     assert_string_equal(error.message,
                         "store: expected a directory, a postgresql:// URL or \"memory\" (1 to 1023 bytes)");
-    assert_int_equal(host_settings_set(&s, "store_flush", "true", &error), OK);
     assert_true(s.store_flush);
+    assert_int_equal(host_settings_set(&s, "store_flush", "false", &error), OK);
+    assert_false(s.store_flush);
     assert_int_equal(host_settings_set(&s, "store_flush", "often", &error), ERR_CONFIG);
     assert_int_equal(host_settings_set(&s, "store_prefix", "shop_2", &error), OK);
     assert_string_equal(s.store_prefix, "shop_2");

@@ -55,7 +55,7 @@ local function compile_keyed(statement, prefix, own)
 end
 
 --- Compiles the statement for saves that have the fields in the set `fields`.
-local function compile_save(fields, prefix, is_one_row)
+local function compile_save(fields, prefix, is_one_row, flush)
   local own_columns, optional_parts =
     sql.SAVE.columns, util.append({ unpack(sql.SAVE_PARTS) }, sql.HISTORY_PARTS)
   for _, part in ipairs(optional_parts) do
@@ -64,6 +64,7 @@ local function compile_save(fields, prefix, is_one_row)
   local columns, arguments = compile_arguments(own_columns, 0, is_one_row)
 
   local pieces = { BEFORE = "", SET = "", ONLY_IF = "", AFTER = "", RESULTS = "" }
+  if flush then pieces.ONLY_IF = sql.SAVE.flush_condition end
   local parts, count = {}, #columns
   for _, part in ipairs(optional_parts) do
     if fields[part.field] and part.is_of_save then
@@ -177,7 +178,7 @@ local function compiled_save(self, page, has_history)
   if has_history then signature = signature .. note_parts(fields, sql.HISTORY_PARTS, page) end
   if #page == 1 then signature = signature .. " one row" end
 
-  self.saves[signature] = self.saves[signature] or compile_save(fields, self.prefix, #page == 1)
+  self.saves[signature] = self.saves[signature] or compile_save(fields, self.prefix, #page == 1, self.flush)
   return self.saves[signature]
 end
 
@@ -263,7 +264,7 @@ local function keyed_transaction(self, name, page)
 
   -- find_request may write; see $CONFIRM
   local only_reads = store_operations.READS[name] and name ~= "find_request"
-  local is_usual = only_reads and not FOLLOWS_WRITE[name] or name == "save" and not self.flush
+  local is_usual = only_reads and not FOLLOWS_WRITE[name] or name == "save"
   if is_usual and self.has_session_settings then return { statement, is_frequent = true } end
 
   if only_reads then return { { self.settings.keyed_read }, statement, is_frequent = true } end

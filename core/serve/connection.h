@@ -42,6 +42,9 @@ void connection_spawn(struct thread *t, struct slot *slot, const struct spawn *s
 /* Attributes the request with this ref to a route in the HTTP metrics. Does nothing unless `pid` is a
  * connection on this thread. */
 void connection_name_route(struct thread *t, struct pid pid, uint64_t ref, const char *route, size_t len);
+/* Lets the request with this ref open a WebSocket from any origin. Does nothing unless `pid` is a connection
+ * on this thread. */
+void connection_allow_origin(struct thread *t, struct pid pid, uint64_t ref);
 /* Formats an address, such as "10.0.0.7:40112" or "[::1]:40112". */
 void connection_format_address(const struct sockaddr_storage *address, char out[PEER_TEXT]);
 /* Call on the connection's thread, just before a process sends it `len` bytes. If more than a little output

@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/trace.h"
+#include "serve/origin.h"
 #include "serve/reply.h"
 #include "serve/websocket.h"
 #include "term/json.h"
@@ -587,6 +588,12 @@ static bool header_has_token(const struct http *h, const char *name, const char 
     return false;
 }
 
+static struct str value_of(const struct http *h, const char *name)
+{
+    const struct field *f = find(h, name);
+    return f ? (struct str){text_of(h, f->value), f->value.len} : (struct str){0};
+}
+
 static struct websocket *find_upgrade(const struct http *h)
 {
     const struct field *key = find(h, "sec-websocket-key");
@@ -594,8 +601,15 @@ static struct websocket *find_upgrade(const struct http *h)
                         header_has_token(h, "upgrade", "websocket") &&
                         header_has_token(h, "connection", "upgrade") &&
                         has_value(h, "sec-websocket-version", "13");
-    return is_requested && key && key->value.len == KEY_TEXT ? websocket_new(text_of(h, key->value), KEY_TEXT)
-                                                             : NULL;
+    if (!is_requested || !key || key->value.len != KEY_TEXT)
+        return NULL;
+
+    struct origin_headers headers = {value_of(h, "origin"), value_of(h, "host"),
+                                     value_of(h, "x-forwarded-host")};
+    struct websocket *upgrade = websocket_new(text_of(h, key->value), KEY_TEXT);
+    if (upgrade)
+        upgrade->is_foreign = origin_is_foreign(&headers);
+    return upgrade;
 }
 
 /* Several `tracestate` headers form one list, but `traceparent` must occur once (W3C Trace Context, 3.3.1). */

@@ -425,6 +425,12 @@ static int write_any(const struct msg *reply, const struct response_to *to, stru
         written->warning = "a table with a `status` or `headers` field was sent as JSON with status 200; to "
                            "set the status or headers, use dozor.http.response";
 
+    if (a.status == 101 && to->upgrade && to->upgrade->is_foreign) {
+        written->warning = "refused a WebSocket from another site's page; if it is yours, call "
+                           "dozor.http.allow_origin, or let your proxy forward Host";
+        return write_plain(403, to, out, written);
+    }
+
     written->status = (int)a.status;
     if (a.status == 101)
         return to->upgrade ? write_upgrade(&a, to->upgrade, out, written)

@@ -23,6 +23,7 @@ enum close_code {
 
 struct websocket {
     bool open;          /* the upgrade was accepted; all further data consists of frames */
+    bool is_foreign;    /* another site's page has asked, and the handler has not allowed that */
     bool closed;        /* a close frame has been written */
     bool is_text;       /* the partial message is a text message */
     bool begun;         /* a partial message exists */

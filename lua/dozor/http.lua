@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local http_errors = require "dozor.http.errors"
 local http_json = require "dozor.runtime.http_json"
+local origins = require "dozor.http.origins"
 local protocols = require "dozor.http.protocols"
 local schema = require "dozor.runtime.schema"
 local util = require "dozor.runtime.util"
@@ -96,6 +97,8 @@ function M.close(code, reason)
 
   return { [KIND] = "close", status = code, body = reason }
 end
+
+function M.allow_origin() core.allow_origin() end
 
 ---@param headers? table<string, string|number|string[]>
 ---@return dozor.Response
@@ -210,7 +213,7 @@ local function admit_upgrade(request)
   if not protocols.is_upgrade(request) then return 426, "Upgrade Required\n" end
 end
 
-local ROUTE_FIELDS = { "handler", "body", "keep_nulls", "protocols" }
+local ROUTE_FIELDS = { "handler", "body", "keep_nulls", "protocols", "origins" }
 
 --- Returns a route without its path: the `handler`, and how to `decode` and `validate` its body.
 local function read_definition(pattern, definition, settings)
@@ -227,6 +230,7 @@ local function read_definition(pattern, definition, settings)
   local route = util.merge({ pattern = pattern }, definition)
   route.decode = http_json.decoder(argument .. ".keep_nulls", route.keep_nulls)
   if route.body ~= nil then route.validate = body_validator(route.body, argument .. ".body") end
+  route.origins = origins.read(argument .. ".origins", route.origins)
 
   if route.protocols ~= nil then
     protocols.check(argument .. ".protocols", route.protocols)
@@ -335,6 +339,11 @@ end
 
 --- Runs a route. `before` runs first, so that the body of an unauthenticated request is never decoded.
 local function run(route, before, request, state, from)
+  local headers = request.headers
+  if headers and headers.upgrade and headers.origin and not origins.admit(route.origins, request) then
+    return M.response { status = 403, body = "Forbidden: this origin may not open the WebSocket\n" }
+  end
+
   if before then
     local response = before(request, state, from)
     if response ~= nil then return response end

@@ -1,7 +1,10 @@
-/* http.c - lets `test.request` use the HTTP server's own parser and writer, without a connection. */
+/* http.c - lets `test.request` use the HTTP server's own parser and writer, without a connection, and lets
+ * a handler decide about the origin of a WebSocket. */
 #include "base/err.h"
 #include "proc/tracer.h"
+#include "serve/connection.h"
 #include "serve/http.h"
+#include "serve/origin.h"
 #include "serve/response.h"
 #include "serve/websocket.h"
 #include "vm/codec/decode.h"
@@ -67,6 +70,8 @@ static int http_respond(lua_State *L)
     (void)parse(L, &parsed, &to.upgrade);
     trace_unref(parsed.parent);
     to.flags = parsed.flags | PARSED_OLD; /* so that a streamed body is not chunked */
+    if (to.upgrade)
+        to.upgrade->is_foreign = false; /* allow_origin cannot reach this one */
 
     struct buf *out = encode_scratch(vm_state(L));
     struct msg *m = msg_new_copy(MSG_REPLY, (const uint8_t *)reply, len);
@@ -84,4 +89,29 @@ static int http_respond(lua_State *L)
     return 2;
 }
 
-const luaL_Reg lib_http[] = {{"http_parse", http_parse}, {"http_respond", http_respond}, {NULL, NULL}};
+/* is_foreign_origin(origin, host, forwarded_host) -> boolean; see origin_is_foreign */
+static int is_foreign_origin(lua_State *L)
+{
+    struct origin_headers headers;
+    headers.origin.s = luaL_checklstring(L, 1, &headers.origin.len);
+    headers.host.s = luaL_optlstring(L, 2, "", &headers.host.len);
+    headers.forwarded_host.s = luaL_optlstring(L, 3, "", &headers.forwarded_host.len);
+
+    lua_pushboolean(L, origin_is_foreign(&headers));
+    return 1;
+}
+
+/* allow_origin(): lets the HTTP request that is being handled open a WebSocket from any origin */
+static int allow_origin(lua_State *L)
+{
+    const struct vm *vm = vm_state(L);
+    if (vm->running && vm->running->phase == PHASE_CALL)
+        connection_allow_origin(vm->thread, vm->running->from, vm->running->ref);
+    return 0;
+}
+
+const luaL_Reg lib_http[] = {{"http_parse", http_parse},
+                             {"http_respond", http_respond},
+                             {"is_foreign_origin", is_foreign_origin},
+                             {"allow_origin", allow_origin},
+                             {NULL, NULL}};

@@ -149,10 +149,13 @@ local api = dozor.http.routes {
   ["GET /query/:query"] = redacted(query),
   ["POST /do/:action"] = redacted(act),
   ["POST /do/workflows/:action"] = redacted(act_on_workflows),
-  ["GET /live"] = function(_, state)
-    follow(state)
-    return response { status = 101 }
-  end,
+  ["GET /live"] = {
+    origins = "any", -- another site's page does not have the key, and a proxy may have changed Host
+    handler = function(_, state)
+      follow(state)
+      return response { status = 101 }
+    end,
+  },
 }
 
 --- Lets `dozor check` find a misspelt option. A call with a connection ignores unknown keys, as in 1.0.0.

@@ -1,0 +1,24 @@
+/* origin.h - recognises a WebSocket upgrade from another site's page. A browser sends the user's cookies with
+ * such a request, and applies no same-origin policy to it.
+ * Owns:    nothing.
+ * Threads: any; pure.
+ * Fails:   never. */
+#ifndef SERVE_ORIGIN_H
+#define SERVE_ORIGIN_H
+
+#include <stdbool.h>
+#include "proc/spawn.h"
+
+/* The values of a request's headers. An absent header has the length 0. */
+struct origin_headers {
+    struct str origin;
+    struct str host;
+    struct str forwarded_host; /* X-Forwarded-Host, which a page cannot set; a list after several proxies */
+};
+
+/* True if the origin is "null", or an http or https origin whose host name is in neither of the other
+ * headers. Ports and case are ignored, and localhost, 127.0.0.1 and [::1] are one name. Any other scheme
+ * belongs to an installed app, so the result is false, as it is without an origin. */
+bool origin_is_foreign(const struct origin_headers *headers);
+
+#endif

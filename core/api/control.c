@@ -16,6 +16,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/signal_stack.h"
+#include "base/user_folder.h"
 #include "term/build.h"
 
 #define BACKLOG  4096 /* large, because connections queue up here while the node is suspended */
@@ -27,35 +28,9 @@
 
 /* --- creating the socket --- */
 
-static bool is_private_folder(const char *path, bool make)
-{
-    struct stat st;
-    if (make && mkdir(path, 0700) && errno != EEXIST)
-        return false;
-    if (lstat(path, &st))
-        return false;
-
-    /* This is the cause that the caller reports if the test below fails. */
-    errno = EPERM;
-    return S_ISDIR(st.st_mode) && st.st_uid == geteuid() && (st.st_mode & 077) == 0;
-}
-
 bool control_folder(char *out, size_t size, bool make)
 {
-    const char *dir = getenv("XDG_RUNTIME_DIR");
-    int len;
-    if (dir && dir[0] == '/')
-        len = snprintf(out, size, "%s/dozor", dir);
-    else if (geteuid() == 0)
-        len = snprintf(out, size, "/run/dozor");
-    else
-        len = snprintf(out, size, "/tmp/dozor-%u", (unsigned)geteuid());
-
-    if ((size_t)len >= size) { /* the truncated path might be another cluster's */
-        errno = ENAMETOOLONG;
-        return false;
-    }
-    return is_private_folder(out, make);
+    return user_folder_find(out, size, getenv("XDG_RUNTIME_DIR"), make);
 }
 
 /* Returns a socket that listens at `path`, or -1 if a running node uses that path or an error occurs. The
@@ -166,7 +141,7 @@ static void restore_socket(uv_timer_t *timer)
         return;
 
     memcpy(folder, c->path, sizeof folder);
-    int fd = is_private_folder(dirname(folder), true) ? listen_at(c->path) : -1;
+    int fd = user_folder_is_private(dirname(folder), true) ? listen_at(c->path) : -1;
     if (fd < 0 && !c->is_missing)
         log_warn(&c->host->core.log, "the control socket was deleted, and cannot be recreated yet", "path",
                  c->path, "why", strerror(errno), NULL);

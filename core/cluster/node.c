@@ -102,8 +102,6 @@ void node_record_build(const struct node_record *r, struct build *b)
 
     if (r->is_self)
         build_kint(b, "refused", (int64_t)r->refused);
-    if (r->cannot_check_users) /* not part of the API; only behaviors/program.lua reads it */
-        build_kbool(b, "_cannot_check_users", true);
     build_close_map(b, map);
 }
 

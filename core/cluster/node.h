@@ -85,8 +85,6 @@ struct node_record {
     uint64_t last_heartbeat_at;
     uint64_t incarnation;
     uint64_t refused; /* number of connections refused; set only for this host */
-    /* The system cannot identify the users of peers (see struct transport). Set only for this host. */
-    bool cannot_check_users;
     bool is_self;
     const uint8_t *attributes;
     size_t attributes_len;

@@ -152,7 +152,6 @@ void view_build_self(const struct view *v, struct build *b, const struct transpo
         .last_heartbeat_at = rt_wall_ms(v->rt),
         .incarnation = v->incarnation,
         .refused = transport ? transport->turned_away : 0,
-        .cannot_check_users = transport && transport->cannot_check_users,
         .is_self = true,
         .attributes = v->attributes,
         .attributes_len = v->attributes_len,

@@ -192,9 +192,6 @@ struct transport {
     /* Number of connections that were refused, or closed because of malformed bytes. Access it only from the
      * transport's own thread. */
     uint64_t turned_away;
-    /* True if only peers of this node's user should be accepted, but the system cannot identify them. Set
-     * when the listener opens. */
-    bool cannot_check_users;
 };
 
 #endif

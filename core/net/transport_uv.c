@@ -15,6 +15,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/user_folder.h"
 #include "net/lookup.h"
 #include "net/operations.h"
 #include "net/socket_owner.h"
@@ -135,8 +136,34 @@ static int read_ends(const uv_tcp_t *tcp, struct ends *ends)
 
 /* --- the users of peers --- */
 
-/* Restricts a node without a secret or certificates to peers of its own user, if the system can identify
- * them. Returns 0 or an errno value. */
+/* Makes peers prove their user with a secret that only this user can read. If it cannot be saved, the node
+ * keeps a secret that no peer has. `why` is the reason for not asking the kernel. Returns 0 or an errno value. */
+static int use_generated_secret(struct transport_uv *t, const char *why)
+{
+    const struct log *log = t->hub.config.log;
+    struct user_secret secret;
+    if (uv_random(NULL, NULL, secret.bytes, sizeof secret.bytes, 0, NULL))
+        return EIO;
+
+    if (user_folder_share_secret(&secret)) {
+        log_info(log, "peers must have this user's generated secret", "folder", secret.folder, "reason", why,
+                 NULL);
+    } else {
+        const char *cause = errno == EPERM ? "it is not private to this user" : strerror(errno);
+        log_warn(
+            log,
+            "no other node can join, because a generated secret cannot be saved; set XDG_RUNTIME_DIR to a "
+            "writable directory, or " SECRET_ADVICE,
+            "folder", secret.folder, "why", cause, "reason", why, NULL);
+    }
+
+    int err = tls_context_new_secret(&t->hub.tls, secret.bytes, sizeof secret.bytes);
+    explicit_bzero(secret.bytes, sizeof secret.bytes);
+    return err ? ENOMEM : 0;
+}
+
+/* Restricts a node without a secret or certificates to peers of its own user. The kernel's check comes first,
+ * because it also admits nodes with other runtime directories. Returns 0 or an errno value. */
 static int start_checking_users(struct transport_uv *t)
 {
     if (t->hub.tls || t->hub.config.insecure)
@@ -144,12 +171,7 @@ static int start_checking_users(struct transport_uv *t)
 
     const char *why;
     int err = socket_owner_open(&t->netlink_fd, t->listen_fd, &why);
-    if (err != ENOTSUP)
-        return err;
-
-    t->hub.base.cannot_check_users = true;
-    log_warn(t->hub.config.log, "any local user can join this node; " SECRET_ADVICE, "reason", why, NULL);
-    return 0;
+    return err == ENOTSUP ? use_generated_secret(t, why) : err;
 }
 
 static enum refusal port_check_user(struct conn *base)

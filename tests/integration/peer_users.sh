@@ -12,7 +12,7 @@ chmod 755 .
 copy_program "$work/copy" # the build's folder may be closed to other users
 export XDG_RUNTIME_DIR="$work"
 
-WARNING="any local user can join this node"
+GENERATED="peers must have this user's generated secret"
 as_nobody=(setpriv --reuid 65534 --regid 65534 --clear-groups)
 without_netlink="${DOZOR_WITHOUT_NETLINK:?}"
 hosts=(127.0.0.1)
@@ -124,26 +124,56 @@ two_users_join_with_a_secret_or_insecure() {
   done
 }
 
-overflow_uid_disables_the_check_only_in_a_user_namespace() {
+overflow_uid_needs_a_generated_secret_only_in_a_user_namespace() {
   grep -q ' 4294967295$' /proc/self/uid_map || { echo "  skipped: this is already a user namespace" && return; }
   expect_cluster "${as_nobody[@]}"
-  expect_no a "$WARNING"
+  expect_no a "$GENERATED"
 
   unshare --map-root-user true 2>/dev/null || { echo "  skipped: no user namespaces here" && return; }
   expect_cluster unshare --map-root-user
-  expect_no a "$WARNING"
+  expect_no a "$GENERATED"
   for mapping in --user --map-user=65534; do
     expect_cluster unshare "$mapping"
-    expect a "$WARNING"
+    expect a "$GENERATED"
   done
 }
 
-without_netlink_nodes_warn_and_join() {
-  expect_cluster "$without_netlink"
-  expect a "$WARNING"
+without_netlink_only_the_same_user_joins() {
+  mkdir other && chown 65534 other
+  choose_ids 127.0.0.1
+  start_a "$without_netlink"
+  expect a "$GENERATED"
+
+  for setting in WITH_INSECURE=1 XDG_RUNTIME_DIR="$work/other" XDG_RUNTIME_DIR="$work"; do
+    start_b "$without_netlink" "${as_nobody[@]}" env "$setting"
+    await b "cannot establish a link"
+    expect_no b "has a peer"
+    kill "$started"
+    wait "$started"
+  done
+  expect_no a "has a peer"
+
+  start_b "$without_netlink"
+  await a "has a peer"
 }
 
-without_netlink_a_listening_node_needs_a_secret_for_a_program_of_another_user() {
+without_netlink_a_node_that_cannot_save_its_secret_runs_alone() {
+  choose_ids 127.0.0.1
+  start_a "$without_netlink" env XDG_RUNTIME_DIR="$work/missing"
+  start_b "$without_netlink" env XDG_RUNTIME_DIR="$work/missing"
+
+  await b secret_mismatch
+  expect a "no other node can join"
+  expect a "$work/missing/dozor"
+  expect_no a "has a peer"
+}
+
+with_netlink_nodes_join_from_any_runtime_directory() {
+  expect_cluster env XDG_RUNTIME_DIR="$work/missing"
+  expect_no a "generated secret"
+}
+
+without_netlink_a_node_runs_a_program_of_another_user() {
   write job.lua <<'LUA'
 local dozor = require "dozor"
 dozor.spawn("program", { { user = arg[1], command = "true" } }, { monitor = true })
@@ -153,14 +183,11 @@ LUA
   (umask 077 && echo shared >secret)
   choose_ids 127.0.0.1
   local node=("$dozor" run --store memory --node "$a")
-  run 1 "$without_netlink" "${node[@]}" job.lua nobody
-  expect err "until it has a secret"
+  run 0 "$without_netlink" "${node[@]}" job.lua nobody
+  expect err "$GENERATED"
 
-  run 0 "${node[@]}" job.lua nobody
-  run 0 "$without_netlink" "${node[@]}" job.lua root
-  run 0 "$without_netlink" "$dozor" run job.lua nobody
   run 0 "$without_netlink" "${node[@]}" --secret-file secret job.lua nobody
-  expect_no err "$WARNING"
+  expect_no err "$GENERATED"
 }
 
 run_tests \
@@ -168,6 +195,8 @@ run_tests \
   another_user_cannot_pose_as_an_absent_node_which_joins_later \
   bytes_from_a_closed_socket_are_ignored \
   two_users_join_with_a_secret_or_insecure \
-  overflow_uid_disables_the_check_only_in_a_user_namespace \
-  without_netlink_nodes_warn_and_join \
-  without_netlink_a_listening_node_needs_a_secret_for_a_program_of_another_user
+  overflow_uid_needs_a_generated_secret_only_in_a_user_namespace \
+  without_netlink_only_the_same_user_joins \
+  without_netlink_a_node_that_cannot_save_its_secret_runs_alone \
+  with_netlink_nodes_join_from_any_runtime_directory \
+  without_netlink_a_node_runs_a_program_of_another_user

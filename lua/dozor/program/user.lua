@@ -56,12 +56,6 @@ function M.apply_user(o)
   o.env = program_options.with_defaults(o.env, { HOME = home, USER = name, LOGNAME = name, SHELL = shell })
   if tonumber(uid) == dozor.uv.getuid() then return end
 
-  -- The program could join such a node, and run code as the node's user.
-  local this_node = dozor.cluster.nodes()[1] --[[@as table?]]
-  if this_node and this_node._cannot_check_users then
-    check.fail("user", "the node's own user, because any user can join this node until it has a secret", name)
-  end
-
   -- Without CAP_KILL, the program would start but could not be stopped.
   local mask = program_family.read_proc(dozor.uv.os_getpid(), "status"):match "\nCapEff:%s*%x*(%x%x)" or "0"
   if bit.band(tonumber(mask, 16), KILL_SETGID_SETUID) ~= KILL_SETGID_SETUID then

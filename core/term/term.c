@@ -216,6 +216,7 @@ enum redaction {
     REDACT_CREDENTIALS, /* the values of keys that name a credential, and the credentials inside strings */
     REDACT_PARAMETERS,  /* in a field named `query`: also the values of keys such as `key` */
     REDACT_HEADERS,     /* in a field named `headers`: all values, except those of harmless headers */
+    REDACT_VARIABLES,   /* in a field named `env`: all values */
 };
 
 struct out {
@@ -460,6 +461,8 @@ static int print_body(struct out *o, struct read *r, struct read map, unsigned d
 
 static bool is_secret(enum redaction redaction, const char *key, size_t len)
 {
+    if (redaction == REDACT_VARIABLES)
+        return true;
     if (redaction == REDACT_HEADERS)
         return secret_is_header(key, len);
     return redaction == REDACT_PARAMETERS ? secret_is_parameter(key, len) : secret_is_field(key, len);
@@ -489,6 +492,8 @@ static int print_pair(struct out *o, struct read *r, struct read map, unsigned d
         o->redaction = REDACT_HEADERS;
     if (ascii_equals(key, len, "query"))
         o->redaction = REDACT_PARAMETERS;
+    if (ascii_equals(key, len, "env"))
+        o->redaction = REDACT_VARIABLES;
     err = print_value(o, r, depth);
     o->redaction = outer;
     return err;

@@ -50,6 +50,40 @@ a_program_and_its_probe_get_the_variables_and_nothing_shows_them() {
   wait_until contains seen "dummy-2 2" || fail "a restart has kept the old value"
 }
 
+# The padding pushes the changed variables beyond the size limit of a value in the plan.
+a_reloads_plan_names_the_changed_variables_and_shows_no_value() {
+  local unchanged sleeper="command = { 'sleep', '1000' }"
+  unchanged="A_$(printf %0500d 0) = 'dummy-0', KEPT = 'dummy-1'"
+  write_config "$sleeper, env = { $unchanged, CHANGED = 'dummy-2', REMOVED = 'dummy-3' }"
+  start_node
+
+  write_config "$sleeper, env = { $unchanged, CHANGED = 'dummy-4', NEW = 'dummy-5' }"
+  run 0 "$dozor" reload --dry-run --json
+  expect out '"env.CHANGED"'
+  ! says out dummy- || fail "the JSON shows a value"
+  run 0 "$dozor" reload
+  expect out "...; env.CHANGED <redacted> -> <redacted>; env.NEW nil -> <redacted>; env.REMOVED <redacted> -> nil; restarts"
+  ! says out dummy- || fail "the plan shows a value"
+
+  write_config "$sleeper, env = { NEW = 'dummy-6' }"
+  run 0 "$dozor" reload
+  expect out 'env = { NEW = "<redacted>" }'
+  ! grep dummy- out.log node.log || fail "a value is shown"
+}
+
+a_crash_report_shows_no_value_of_a_variable() {
+  write crash.lua <<'LUA'
+local dozor = require "dozor"
+local pid = dozor.spawn { init = function() return {} end, handle_call = function() error "planned" end }
+pcall(dozor.call, pid, { args = { { env = { PAYMENT = "dummy-1" }, cwd = "/srv" } } })
+dozor.shutdown()
+LUA
+  run 0 "$dozor" run crash.lua
+  expect err "PAYMENT = <redacted>"
+  expect err /srv
+  ! says err dummy- || fail "the report shows a value"
+}
+
 an_invalid_file_is_refused_before_anything_stops() {
   rm -f seen
   echo STRIPE=dummy-1 >app.env
@@ -411,6 +445,8 @@ run_tests \
   a_program_that_does_not_answer_gets_a_hint_and_its_parameters_are_not_logged \
   an_answer_that_a_subprocess_finishes_during_a_stop_is_not_logged \
   a_program_and_its_probe_get_the_variables_and_nothing_shows_them \
+  a_reloads_plan_names_the_changed_variables_and_shows_no_value \
+  a_crash_report_shows_no_value_of_a_variable \
   an_invalid_file_is_refused_before_anything_stops \
   a_restart_of_a_shared_tree_is_refused_too \
   a_drain_to_a_node_without_the_file_fails_and_status_names_it \

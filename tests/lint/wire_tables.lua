@@ -58,6 +58,7 @@ local BUILDERS = {
   ["query.board"] = "inspect/queries/summary.lua",
   ["query.history_page"] = "store/common/history_pages.lua",
   ["query.summary"] = "inspect/queries/summary.lua",
+  ["reload.ShownStep"] = "reload/fields.lua",
   ["runtime.Activity"] = "../../core/vm/hooks/activity.c",
   ["store.ListedMessage"] = "inspect/messages.lua",
   ["store.OldSnapshot"] = "health/work.lua",

@@ -15,8 +15,7 @@ local outdated = require "dozor.inspect.outdated"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local project = require "dozor.reload.project"
-local redaction = require "dozor.runtime.redaction"
-local show = require("dozor.runtime.printer").show
+local reload_fields = require "dozor.reload.fields"
 local sockets = require "dozor.reload.sockets"
 local sources = require "dozor.runtime.release.sources"
 local spawn = require "dozor.runtime.spawn"
@@ -30,7 +29,6 @@ local PROTECTOR = "$unfinished_reload"
 local RECHECK_MS = 2000 -- how often to check the children that an undo has left down
 local RESTART_MS = 5000 -- the longest backoff for which a reload waits at its end
 local IS_DOWN = util.set_of { "starting", "restarting", "pending", "missing", "unreachable", "unknown" }
-local VALUE_BYTES = 400 -- the size limit of an old or a new value in the plan
 
 ---@class dozor.reload.NodeReload
 ---@field owner dozor.Pid
@@ -45,11 +43,6 @@ local VALUE_BYTES = 400 -- the size limit of an old or a new value in the plan
 ---@field pids dozor.planned.Outdated the outdated children of all nodes
 --- The kinds of child that any node has already started in this reload; see `tried` in dozor.planned.Watch.
 ---@field tried table<string, true>
-
-local function value_text(name, value)
-  local copy, is_truncated = redaction.copy(name, value, VALUE_BYTES)
-  return show(copy) .. (is_truncated and type(value) == "table" and "..." or "")
-end
 
 --- Returns whether the named behaviour is durable. Returns nil if the name is not a behaviour that this node
 --- can load.
@@ -66,12 +59,7 @@ end
 local function printable(changes)
   local copies = {}
   for i, change in ipairs(changes) do
-    local fields = {}
-    for j, field in ipairs(change.fields or {}) do
-      local name = field.field
-      fields[j] = { field = name, old = value_text(name, field.old), new = value_text(name, field.new) }
-    end
-
+    local fields = reload_fields.printable(change.fields or {})
     copies[i] = util.merge(util.merge({}, change), { fields = fields })
     local stops_behavior = change.action == "stop" and change.behavior
     copies[i].keeps_state = stops_behavior and is_durable(change.behavior) or nil

@@ -47,7 +47,7 @@ local function measure(row, n)
 
   local is_done, node, result = pcall(shell.start, {
     "env", "-C", directory, "XDG_RUNTIME_DIR=" .. directory, "ROW=" .. row.name, "SIZE=" .. n,
-    "sh", "-c", 'exec "$0" up --node a --log-level error cluster.lua 2>log', uv.exepath(),
+    "sh", "-c", 'exec "$0" up --node a --log-level error --store-flush false cluster.lua 2>log', uv.exepath(),
   }, "RESULT (.-)\n")
   if not is_done then
     local log = shell.read(directory .. "/log") or ""

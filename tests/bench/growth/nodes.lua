@@ -17,7 +17,7 @@ end
 
 --- Starts node b, waits until it has joined, and returns its id.
 function M.start_peer()
-  local command = { dozor.uv.exepath(), "up", "--node", "b", "--log-level", "error", "cluster.lua" }
+  local command = { dozor.uv.exepath(), "up", "--node", "b", "--log-level", "error", "--store-flush", "false", "cluster.lua" }
   local program, id = shell.start(command, "NODE (%S+)\n")
   bench.wait_until(function() return is_up(id) end, "node b")
   peer = { program = program, id = id, clock = dozor.spawn("worker", {}, { node = id }) }

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #define UTF8_MAX_BYTES 4
+#define UTF8_MARK      "\xef\xbb\xbf" /* the byte order mark, U+FEFF */
 
 /* Returns the length in bytes of the UTF-8 character at `s`, or 0 if the sequence is invalid. Reads at most
  * `len` bytes (`len` must be at least 1) and never reads past a zero byte. */
@@ -66,6 +67,35 @@ static inline bool utf8_is_valid(const uint8_t *s, size_t len)
         len -= n;
     }
     return true;
+}
+
+/* True if the character at `s` is a space, a control character, a no-break or zero-width space, or a byte order
+ * mark. False for an invalid sequence. */
+static inline bool utf8_is_invisible(const uint8_t *s, size_t len)
+{
+    size_t n = utf8_len(s, len);
+    if (n == 0)
+        return false;
+
+    uint32_t c = utf8_code_point(s, n);
+    return utf8_is_control(c) || c == ' ' || c == 0xa0 || c == 0x200b || c == 0xfeff;
+}
+
+/* Completes a sentence about a text for which utf8_has_stray_end is true. */
+#define UTF8_STRAY_END                                                                                       \
+    "begins or ends with a space, a line end, a byte order mark or another invisible character"
+
+/* True if the first or the last character is invisible, as in a value that was pasted or read from a file. */
+static inline bool utf8_has_stray_end(const char *text, size_t len)
+{
+    const uint8_t *s = (const uint8_t *)text;
+    if (len == 0)
+        return false;
+
+    size_t last = len - 1;
+    while (last > 0 && (s[last] & 0xc0) == 0x80)
+        last--;
+    return utf8_is_invisible(s, len) || utf8_is_invisible(s + last, len - last);
 }
 
 #endif

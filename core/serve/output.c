@@ -191,6 +191,13 @@ static bool has_too_much_output(const struct connection *c)
     return c->sendq.waiting_bytes + c->out.len > c->options->max_unsent_bytes;
 }
 
+static const char *reason_of(int err)
+{
+    if (err == ERR_EXIST)
+        return "a table has two keys that are the same in JSON, such as 1 and \"1\"";
+    return err == ERR_ARGUMENT ? "the reply has an invalid status, header or close code" : err_text(err);
+}
+
 void output_check(struct connection *c, int err)
 {
     /* Output usually collects in `out` until the end of the turn. While a write is in progress, new output is
@@ -207,9 +214,7 @@ void output_check(struct connection *c, int err)
         return;
     enter_phase(c, PHASE_CUT);
     log_error(thread_of(c)->rt->log, "cannot write the reply; closing the connection", "server",
-              c->options->address, "why",
-              err == ERR_ARGUMENT ? "the reply has an invalid status, header or close code" : err_text(err),
-              NULL);
+              c->options->address, "why", reason_of(err), NULL);
 }
 
 void output_close(struct connection *c)

@@ -157,6 +157,8 @@ static int write_value(const struct serve_options *o, const uint8_t *value, size
         int err = buf_append_u32(out, 0);
         err = err ? err : write_text(out, value, len);
         size_t body = out->len - head - LENGTH_BYTES;
+        if (err) /* the client must not get a length without its body */
+            out->len = head;
         if (!err && body > UINT32_MAX)
             return ERR_TOOLARGE;
         for (size_t i = 0; !err && i < LENGTH_BYTES; i++)

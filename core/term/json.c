@@ -9,6 +9,7 @@
 #include "base/ascii.h"
 #include "base/decimal.h"
 #include "base/err.h"
+#include "base/map.h"
 #include "base/utf8.h"
 #include "term/read.h"
 
@@ -186,6 +187,10 @@ static int parse(struct reader *r, const char *text, size_t len)
     memcpy(copy, text, len);
     memset(copy + len, 0, YYJSON_PADDING_SIZE);
 
+    /* A parser may ignore a byte order mark (RFC 8259, section 8.1), but yyjson 0.10 has no flag for that. */
+    if (memcmp(copy, UTF8_MARK, strlen(UTF8_MARK)) == 0)
+        memset(copy, ' ', strlen(UTF8_MARK));
+
     int err = prepare(r, copy);
     err = err ? err : parse_in_place(r, copy, len);
     mem_free(copy);
@@ -219,6 +224,8 @@ int json_read_saved(struct build *out, const char *text, size_t len, int max_dep
 }
 
 /* --- writing --- */
+
+static const struct json_clash refuse = {0};
 
 static int write_escape(struct buf *out, char c)
 {
@@ -304,50 +311,85 @@ static int write_float(struct buf *out, double v)
     return buf_append(out, text, decimal_format_exponent(text, v));
 }
 
-static int write_next(struct buf *out, struct read *r);
+static int write_next(struct buf *out, struct read *r, const struct json_clash *clash);
 
-static int write_list(struct buf *out, struct read *r, uint32_t count)
+static int write_list(struct buf *out, struct read *r, uint32_t count, const struct json_clash *clash)
 {
     int err = put(out, '[');
     for (uint32_t i = 0; i < count && !err; i++) {
         if (i > 0)
             err = put(out, ',');
-        err = err ? err : write_next(out, r);
+        err = err ? err : write_next(out, r, clash);
     }
     return err ? err : put(out, ']');
 }
 
-/* JSON keys must be strings, so a key of any other type is quoted. */
-static int write_key(struct buf *out, struct read *r)
+static inline bool is_string(const struct value *v)
 {
-    struct read before = *r;
-    struct value v;
-    int err = read_next(r, &v);
-    if (err)
-        return err;
-    if (v.type == TERM_STRING || v.type == TERM_PID || v.type == TERM_REF)
-        return json_write_string(out, v.as.str.bytes, v.as.str.len);
+    return v->type == TERM_STRING || v->type == TERM_PID || v->type == TERM_REF;
+}
 
-    *r = before;
-    err = put(out, '"');
-    err = err ? err : write_next(out, r);
+/* JSON keys must be strings, so a key of any other type is quoted, and with `has_brackets` becomes "[1]". */
+static int write_key(struct buf *out, struct read *r, bool has_brackets)
+{
+    struct value v;
+    if (read_peek(r, &v) == OK && is_string(&v))
+        return write_next(out, r, &refuse);
+
+    int err = buf_append(out, "\"[", has_brackets ? 2 : 1);
+    err = err ? err : write_next(out, r, &refuse);
+    if (!err && has_brackets)
+        err = put(out, ']');
     return err ? err : put(out, '"');
 }
 
-/* If the map can be written as an array with nulls for its holes, returns the length of that array. Returns 0
- * if a key is not a positive integer, or if there would be too many holes. */
-static uint32_t sparse_length(struct read r, uint32_t count)
+/* Returns ERR_EXIST if two keys of the map have the same text, and appends that text to `found`, unless it is
+ * NULL. */
+static int find_clash(struct read r, uint32_t count, struct buf *found)
 {
-    int64_t largest = 0, key;
-    for (uint32_t i = 0; i < count; i++) {
-        if (read_int(&r, &key) || key < 1 || key > UINT32_MAX || read_skip(&r, NULL, NULL))
-            return 0;
-        largest = key > largest ? key : largest;
+    struct smap seen;
+    struct buf key;
+    int err = OK;
+    smap_init(&seen);
+    buf_init(&key);
+
+    for (uint32_t i = 0; i < count && !err; i++) {
+        key.len = 0;
+        err = write_key(&key, &r, false);
+        if (!err && smap_get(&seen, (const char *)key.data, key.len))
+            err = ERR_EXIST;
+        err = err ? err : smap_put(&seen, (const char *)key.data, key.len, &seen);
+        err = err ? err : read_skip(&r, NULL, NULL);
     }
-    return largest <= SPARSE_SAFE || largest <= (int64_t)count * SPARSE_RATIO ? (uint32_t)largest : 0;
+    if (err == ERR_EXIST && found && buf_append(found, key.data, key.len))
+        err = ERR_NOMEM;
+
+    smap_fini(&seen);
+    buf_fini(&key);
+    return err;
 }
 
-static int write_sparse(struct buf *out, struct read *r, uint32_t count, uint32_t length)
+/* True if all keys of the map are integers. If the map can then be written as an array with nulls for its holes,
+ * sets *length to the length of that array. It cannot if a key is not positive, or if there would be too many
+ * holes. */
+static bool has_integer_keys(struct read r, uint32_t count, uint32_t *length)
+{
+    int64_t least = 1, largest = 0, key;
+    for (uint32_t i = 0; i < count; i++) {
+        if (read_int(&r, &key) || read_skip(&r, NULL, NULL))
+            return false;
+        least = key < least ? key : least;
+        largest = key > largest ? key : largest;
+    }
+
+    bool is_dense = largest <= SPARSE_SAFE || largest <= (int64_t)count * SPARSE_RATIO;
+    if (least == 1 && is_dense && largest <= UINT32_MAX)
+        *length = (uint32_t)largest;
+    return true;
+}
+
+static int write_sparse(struct buf *out, struct read *r, uint32_t count, uint32_t length,
+                        const struct json_clash *clash)
 {
     struct read *elements = mem_zalloc(length, sizeof *elements);
     int64_t key;
@@ -363,31 +405,51 @@ static int write_sparse(struct buf *out, struct read *r, uint32_t count, uint32_
     for (uint32_t i = 0; i < length && !err; i++) {
         err = i > 0 ? put(out, ',') : OK;
         if (!err)
-            err = elements[i].at ? write_next(out, &elements[i]) : buf_append(out, "null", 4);
+            err = elements[i].at ? write_next(out, &elements[i], clash) : buf_append(out, "null", 4);
     }
 
     mem_free(elements);
     return err ? err : put(out, ']');
 }
 
-static int write_map(struct buf *out, struct read *r, uint32_t count)
+static int write_map(struct buf *out, struct read *r, uint32_t count, const struct json_clash *clash)
 {
-    uint32_t length = sparse_length(*r, count);
+    uint32_t length = 0;
+    bool may_clash = !has_integer_keys(*r, count, &length);
     if (length > 0)
-        return write_sparse(out, r, count, length);
+        return write_sparse(out, r, count, length, clash);
 
+    const struct read entries = *r;
+    bool has_brackets = false;
     int err = put(out, '{');
     for (uint32_t i = 0; i < count && !err; i++) {
+        const uint8_t *key_at = r->at;
+        struct value key;
         if (i > 0)
             err = put(out, ',');
-        err = err ? err : write_key(out, r);
+        err = err ? err : read_next(r, &key);
+
+        if (!err && is_string(&key)) {
+            err = json_write_string(out, key.as.str.bytes, key.as.str.len);
+        } else if (!err) {
+            /* Strings cannot clash with each other, so most maps are never searched. */
+            err = may_clash ? find_clash(entries, count, clash->key) : OK;
+            may_clash = false;
+            if (err == ERR_EXIST && clash->uses_brackets) {
+                has_brackets = true;
+                err = OK;
+            }
+            r->at = key_at;
+            err = err ? err : write_key(out, r, has_brackets);
+        }
+
         err = err ? err : put(out, ':');
-        err = err ? err : write_next(out, r);
+        err = err ? err : write_next(out, r, clash);
     }
     return err ? err : put(out, '}');
 }
 
-static int write_next(struct buf *out, struct read *r)
+static int write_next(struct buf *out, struct read *r, const struct json_clash *clash)
 {
     struct value v;
     const uint8_t *at = r->at;
@@ -413,9 +475,9 @@ static int write_next(struct buf *out, struct read *r)
     case TERM_REF:
         return json_write_string(out, v.as.str.bytes, v.as.str.len);
     case TERM_ARRAY:
-        return write_list(out, r, v.as.count);
+        return write_list(out, r, v.as.count, clash);
     case TERM_MAP:
-        return write_map(out, r, v.as.count);
+        return write_map(out, r, v.as.count, clash);
     case TERM_INT64:
         return buf_printf(out, "\"%" PRId64 "\"", v.as.integer);
     case TERM_UINT64:
@@ -427,9 +489,19 @@ static int write_next(struct buf *out, struct read *r)
     return buf_append(out, "null", 4);
 }
 
-int json_write(struct buf *out, const uint8_t *data, size_t len)
+int json_write_with(struct buf *out, const uint8_t *data, size_t len, const struct json_clash *clash)
 {
     struct read r;
+    size_t begin = out->len;
     read_init(&r, data, len);
-    return write_next(out, &r);
+
+    int err = write_next(out, &r, clash);
+    if (err)
+        out->len = begin;
+    return err;
+}
+
+int json_write(struct buf *out, const uint8_t *data, size_t len)
+{
+    return json_write_with(out, data, len, &refuse);
 }

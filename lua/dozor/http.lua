@@ -134,7 +134,7 @@ function M.event(event)
   end
 
   local data = event.data
-  if data ~= nil and type(data) ~= "string" then data = core.json_encode_lossy(data) end
+  if data ~= nil and type(data) ~= "string" then data = core.json_encode_reply(data) end
   return event_line("event", "event", event.event)
     .. event_line("id", "id", event.id)
     .. event_line("retry_ms", "retry", event.retry_ms)
@@ -202,7 +202,7 @@ local function exposed_route(pattern, exposed, settings)
   function route.handler(request)
     local status, value = serve(request)
     local headers = { ["content-type"] = "application/json" }
-    return M.response { status = status, headers = headers, body = core.json_encode_lossy(value) }
+    return M.response { status = status, headers = headers, body = core.json_encode_reply(value) }
   end
   return route
 end

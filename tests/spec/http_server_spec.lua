@@ -56,6 +56,7 @@ dozor.behaviors.register("spec_page", {
     end,
     ["GET /gone"] = function() return response { status = 204 } end,
     ["GET /last"] = function() return response { headers = { connection = "close" }, body = { 1 } } end,
+    ["GET /clash"] = function() return { "a", ["1"] = "b" } end,
     ["GET /null"] = function() return dozor.json.null end,
     ["GET /nothing"] = function() end,
     ["GET /split"] = function()
@@ -399,6 +400,22 @@ describe("http_server", function()
     status, headers = get(c, "/split")
     equal({ status, headers["set-cookie"] or "none", c:ended() }, { 500, "none", "" })
     equal(select(3, get(good, "/")), "page 2")
+    stop(server)
+  end)
+
+  it("reads JSON after a byte order mark, and keeps the body's bytes", function()
+    local server, port = start()
+    local body = '\u{feff}{"item":"tea"}'
+    local head = "POST /echo HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n"
+    local request = dozor.json.decode(client.connect(port):send(head:format(#body) .. body):ended():match "\r\n\r\n(.*)")
+    equal({ request.json, request.body }, { { item = "tea" }, body })
+    stop(server)
+  end)
+
+  it("returns 500 for a table with two keys that are the same in JSON", function()
+    local server, port = start()
+    local status, _, body = get(client.connect(port), "/clash")
+    equal({ status, body }, { 500, "Internal Server Error\n" })
     stop(server)
   end)
 

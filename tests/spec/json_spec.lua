@@ -23,6 +23,45 @@ describe("the number of lists and objects", function()
   end)
 end)
 
+describe("a byte order mark", function()
+  it("is skipped only at the start", function()
+    equal(json.decode '\u{feff}{"a":"\u{feff}"}', { a = "\u{feff}" })
+    for _, text in ipairs { "\u{feff}", "\u{feff}\u{feff}1", " \u{feff}1", "\239\187" } do
+      raises("bad_argument", json.decode, text)
+    end
+  end)
+end)
+
+describe("two keys with the same text", function()
+  local core = require "dozor.core"
+
+  it("are refused at any depth, and the error names the key", function()
+    for key, map in pairs {
+      ['"1"'] = { "a", ["1"] = "b" },
+      ['"-7"'] = { [-7] = 1, ["-7"] = 2, other = 3 },
+      ['"0.5"'] = { [0.5] = 1, ["0.5"] = 2 },
+      ['"true"'] = { [true] = 1, ["true"] = 2 },
+      ['"null"'] = { [math.huge] = 1, [-math.huge] = 2 },
+    } do
+      for _, value in ipairs { map, { map }, { [3] = map }, { a = { b = map } } } do
+        contains(raises("bad_argument", json.encode, value).message, "two keys that both become " .. key)
+      end
+    end
+    raises("bad_argument", dozor.http.event, { data = { "a", ["1"] = "b" } })
+  end)
+
+  it("are not assumed if the texts differ, or the tables do", function()
+    local value = { { ["1"] = 1 }, ["01"] = 2, ["1.0"] = 3, ["2"] = { [1000] = 4, [2000] = 5 } }
+    local expected = { ["1"] = { ["1"] = 1 }, ["01"] = 2, ["1.0"] = 3, ["2"] = { ["1000"] = 4, ["2000"] = 5 } }
+    equal(json.decode(json.encode(value)), expected)
+  end)
+
+  it("are told apart in a log or a report", function()
+    local value = { { "a", ["1"] = "b" }, name = "c" }
+    equal(json.decode(core.json_encode_lossy(value)), { ["1"] = { ["[1]"] = "a", ["1"] = "b" }, name = "c" })
+  end)
+end)
+
 describe("a number", function()
   it("is written with the digits that it needs", function()
     for text, value in pairs {

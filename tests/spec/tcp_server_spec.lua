@@ -30,6 +30,7 @@ dozor.behaviors.register("spec_link", {
     if msg == "silence" then return end
     if msg == "big" then return ("x"):rep(12000000) end
     if msg == "table" then return { 1, { a = true } } end
+    if msg == "clash" then return { "a", ["1"] = "b" } end
     if msg == "crash" then error "boom" end
     if msg == "bye" then
       dozor.reply(from, "bye")
@@ -73,6 +74,14 @@ describe("tcp_server", function()
     equal(tcp_server.stats(server), { address = "127.0.0.1:" .. port, connections = 2, accepted = 2 })
     dozor.stop(server)
     equal({ a:ended(), b:ended() }, { "", "" })
+  end)
+
+  it("closes the connection without a part of a reply whose keys are the same in JSON", function()
+    for framing, request in pairs { lines = "clash\n", json = '"clash"\n', length = "\0\0\0\5clash" } do
+      local server, port = start { behavior = "spec_link", framing = framing }
+      equal(client.connect(port):send(request):ended(), "")
+      dozor.stop(server)
+    end
   end)
 
   it("sends replies in the order of the requests, whichever process replies and when", function()

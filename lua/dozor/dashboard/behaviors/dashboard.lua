@@ -130,7 +130,8 @@ local function redacted(handle)
   return function(request, state)
     redactor.refresh()
     local body = redactor.clean(handle(request, state))
-    return body and response { headers = { ["cache-control"] = "no-store" }, body = body } or nil
+    local headers = { ["cache-control"] = "no-store", ["content-type"] = "application/json" }
+    return body and response { headers = headers, body = core.json_encode_lossy(body) } or nil
   end
 end
 

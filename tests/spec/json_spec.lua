@@ -62,6 +62,23 @@ describe("two keys with the same text", function()
   end)
 end)
 
+describe("to_utf8", function()
+  it("percent-encodes NUL and each byte that is not part of a character", function()
+    for bytes, text in pairs {
+      [""] = "",
+      ["100% é€\u{10ffff}"] = "100% é€\u{10ffff}",
+      ["a\0b"] = "a%00b",
+      ["é\128\255"] = "é%80%FF",
+      ["\226\130x\226\130"] = "%E2%82x%E2%82", -- cut short
+      ["\192\128\224\159\191"] = "%C0%80%E0%9F%BF", -- overlong
+      ["\237\160\128"] = "%ED%A0%80", -- a surrogate
+      ["\244\144\128\128"] = "%F4%90%80%80", -- beyond U+10FFFF
+    } do
+      equal(require("dozor.runtime.util").to_utf8(bytes), text)
+    end
+  end)
+end)
+
 describe("a number", function()
   it("is written with the digits that it needs", function()
     for text, value in pairs {

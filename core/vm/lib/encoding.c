@@ -4,6 +4,7 @@
 
 #include "base/ascii.h"
 #include "base/decimal.h"
+#include "base/utf8.h"
 #include "vm/state/lib.h"
 
 /* format_number(number) -> text */
@@ -70,6 +71,38 @@ static int hex_decode(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_encoding[] = {{"format_number", format_number}, {"base64_encode", base64_encode},
-                                 {"base64_decode", base64_decode}, {"hex_encode", hex_encode},
-                                 {"hex_decode", hex_decode},       {NULL, NULL}};
+/* to_utf8(bytes) -> text, in which NUL and each byte that is not part of a valid character are percent-encoded.
+ * The stores keep the results, so these must never change. */
+static int to_utf8(lua_State *L)
+{
+    static const char digits[] = "0123456789ABCDEF";
+    size_t len;
+    const uint8_t *bytes = (const uint8_t *)luaL_checklstring(L, 1, &len);
+    if (!memchr(bytes, 0, len) && utf8_is_valid(bytes, len)) {
+        lua_settop(L, 1);
+        return 1;
+    }
+
+    luaL_Buffer text;
+    luaL_buffinit(L, &text);
+    for (size_t at = 0; at < len;) {
+        uint8_t byte = bytes[at];
+        size_t size = byte ? utf8_len(bytes + at, len - at) : 0;
+        if (size > 0)
+            luaL_addlstring(&text, (const char *)bytes + at, size);
+        else
+            luaL_addlstring(&text, (const char[]){'%', digits[byte >> 4], digits[byte & 15]}, 3);
+        at += size > 0 ? size : 1;
+    }
+
+    luaL_pushresult(&text);
+    return 1;
+}
+
+const luaL_Reg lib_encoding[] = {{"format_number", format_number},
+                                 {"base64_encode", base64_encode},
+                                 {"base64_decode", base64_decode},
+                                 {"hex_encode", hex_encode},
+                                 {"hex_decode", hex_decode},
+                                 {"to_utf8", to_utf8},
+                                 {NULL, NULL}};

@@ -1,5 +1,7 @@
 --- util.lua - small functions for numbers, tables and strings that Lua's standard library lacks.
 
+local core = require "dozor.core"
+
 local M = {}
 
 --- True if the value is an integer from `min` to `max`.
@@ -170,17 +172,6 @@ function M.words(text, pattern)
   return words
 end
 
---- The valid UTF-8 sequences of more than one byte (RFC 3629, section 4).
-local SEQUENCES = {
-  "^[\194-\223][\128-\191]",
-  "^\224[\160-\191][\128-\191]",
-  "^[\225-\236\238\239][\128-\191][\128-\191]",
-  "^\237[\128-\159][\128-\191]",
-  "^\240[\144-\191][\128-\191][\128-\191]",
-  "^[\241-\243][\128-\191][\128-\191][\128-\191]",
-  "^\244[\128-\143][\128-\191][\128-\191]",
-}
-
 local function escape_of(char) return ("%%%02X"):format(char:byte()) end
 
 --- Percent-encodes the bytes that match `class`.
@@ -189,19 +180,9 @@ local function escape_of(char) return ("%%%02X"):format(char:byte()) end
 ---@return string
 function M.percent_encode(text, class) return (text:gsub(class or "[^%w._~-]", escape_of)) end
 
---- Keeps the UTF-8 character at the start of `bytes`, if it is valid, and percent-encodes the rest.
-local function repair_sequence(bytes)
-  local valid = ""
-  for _, pattern in ipairs(SEQUENCES) do
-    valid = bytes:match(pattern) or valid
-  end
-  return valid .. M.percent_encode(bytes:sub(#valid + 1))
-end
-
 --- Percent-encodes NUL and every byte that is not part of a valid UTF-8 character.
----@param bytes string
----@return string
-function M.to_utf8(bytes) return (bytes:gsub("[%z\128-\255][\128-\191]*", repair_sequence)) end
+---@type fun(bytes: string): string
+M.to_utf8 = core.to_utf8
 
 local function char_of(hex) return string.char(tonumber(hex, 16)) end
 

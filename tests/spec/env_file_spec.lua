@@ -19,6 +19,13 @@ describe("env_file", function()
     equal(parse(table.concat(lines, "\n")), { A = "last", B = "two words", C = [[$x \n # y]], D = "one\ntwo", E = "", F = "a=b$" })
   end)
 
+  it("ends a line at LF, CR LF or CR", function()
+    for _, text in ipairs { "A=1\rB=2\r", "A=1\r\r\nB=2\r\r\n", "A=1\r\nB=2\r" } do
+      equal(parse(text), { A = "1", B = "2" })
+    end
+    contains(select(2, parse "A=1\rB=2\r\nwrong"), "line 3")
+  end)
+
   it("expands a name that an earlier line has set, within a limit", function()
     equal(parse [[A='$x'
       B="${A}/y"
@@ -49,7 +56,7 @@ describe("env_file", function()
   end)
 
   it("refuses a file that is binary or too large", function()
-    contains(select(2, parse "A=\0"), "not a text file")
+    contains(select(2, parse "A=\0"), "not a text file in UTF-8")
     contains(select(2, parse("A=" .. ("x"):rep(131071))), "more than 131072 bytes")
     equal(#parse("A=x" .. (" "):rep(131000) .. "x").A, 131002)
   end)

@@ -27,6 +27,10 @@ it("an answer has a result, a null or an error, with its members in any order", 
   equal(rest, "")
 end)
 
+it("an answer may begin with a byte order mark", function()
+  equal({ split('\u{feff}{"jsonrpc":"2.0","id":1,"result":2}\r\n', 2) }, { { { id = 1, result = 2 } }, "" })
+end)
+
 it("any other line remains", function()
   local output = 'a line\n\n42\n\0\255\n{"id":1,"result":2}\n{"jsonrpc":"2.0","id":1,"method":"m"}\n{"loss":NaN}\nunfinished'
   equal({ split(output) }, { {}, output })

@@ -56,6 +56,17 @@ describe("a call to a program", function()
     equal(down(ref), "normal")
   end)
 
+  it("is one line, even for a reader that knows the line separators of Unicode", function()
+    local text = "a\u{85}b\u{2028}c\u{2029}\u{2028}é"
+    local pid = start(worker [[answer "$(printf %s "$line" | od -An -v -tu1 | xargs | tr ' ' , | sed 's/.*/[&]/')"]])
+    local line = string.char(unpack(program.call(pid, "show", { text })))
+    dozor.stop(pid)
+
+    contains(line, [["a\u0085b\u2028c\u2029\u2028é"]])
+    equal(dozor.json.decode(line).params, { text })
+    equal(dozor.json.encode(text), '"' .. text .. '"')
+  end)
+
   it("has an id that another caller cannot guess", function()
     local ids = {}
     for i = 1, 3 do

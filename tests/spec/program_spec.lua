@@ -45,6 +45,23 @@ describe("program", function()
     equal(down(ref).signal, 9)
   end)
 
+  it("searches a relative or empty entry of PATH in its cwd", function()
+    for cwd, path in pairs { ["/usr"] = "/nowhere:bin", ["/usr/bin"] = "/nowhere:" } do
+      local _, ref = start { command = { "printenv" }, cwd = cwd, env = { PATH = path } }
+      equal(down(ref), "normal")
+    end
+
+    -- No shell stays behind to turn the signal into a code.
+    local _, ref = start { command = "perl -e 'kill 9, $$'", cwd = "/usr", env = { PATH = "bin" } }
+    equal(down(ref).signal, 9)
+  end)
+
+  it("matches ready.line with or without a byte order mark and a final CR", function()
+    for _, pattern in ipairs { "^ready$", "ready\r$" } do
+      dozor.stop((start { command = [[printf '\357\273\277ready\r\n'; exec sleep 100]], ready = { line = pattern } }))
+    end
+  end)
+
   it("passes arguments, environment and directory unchanged", function()
     local path = os.tmpname()
     local _, ref = start { command = { "sh", "-c", 'echo "$1|$A|$PWD|$HOME" > "$0"', path, "a b" }, env = { A = "x y", HOME = false }, cwd = "/" }

@@ -11,6 +11,7 @@ local M = {}
 
 local MAX_LINE_BYTES = 16 * 2 ^ 20
 local END_BYTES = 200 -- at each end of an answer; enough for the members other than its result
+local BYTE_ORDER_MARK = "\u{feff}" -- .NET begins a stream with one
 local TOO_LONG = "it has more than 16 MiB"
 
 ---@class dozor.program.Answer
@@ -94,6 +95,7 @@ function M.new_filter(on_answer)
   local function end_line()
     local line, is_too_long = table.concat(parts), bytes > MAX_LINE_BYTES
     parts, bytes = {}, 0
+    if line:sub(1, #BYTE_ORDER_MARK) == BYTE_ORDER_MARK then line = line:sub(#BYTE_ORDER_MARK + 1) end
 
     if not is_too_long then return parse(line) end
     if names_outcome(line) then return damaged_answer(line, TOO_LONG) end

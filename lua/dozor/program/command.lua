@@ -24,8 +24,9 @@ local function is_program(name, options)
   elseif name:find "/" then
     found = is_executable(cwd .. "/" .. name)
   else
-    for dir in (path or os.getenv "PATH" or "/usr/bin:/bin"):gmatch "[^:]+" do
-      found = found or is_executable(dir .. "/" .. name)
+    -- sh searches after it has entered cwd, so a relative or empty entry is relative to that.
+    for dir in ((path or os.getenv "PATH" or "/usr/bin:/bin") .. ":"):gmatch "([^:]*):" do
+      found = found or is_executable((dir:find "^/" and dir or cwd .. "/" .. dir) .. "/" .. name)
     end
   end
   return found

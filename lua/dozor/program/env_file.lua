@@ -90,8 +90,8 @@ end
 ---@return table<string, string>?, string?
 function M.parse(text)
   if #text > MAX_BYTES then return nil, ("it has more than %d bytes"):format(MAX_BYTES) end
-  if text:find "%z" then return nil, "it is not a text file" end
-  text = text:gsub("^" .. BYTE_ORDER_MARK, ""):gsub("\r\n", "\n") .. "\n"
+  if text:find "%z" then return nil, "it is not a text file in UTF-8" end
+  text = text:gsub("^" .. BYTE_ORDER_MARK, ""):gsub("\r\n?", "\n") .. "\n"
 
   local file, at = { variables = {}, inserted_bytes = 0 }, 1
   while at <= #text do

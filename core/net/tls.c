@@ -425,8 +425,9 @@ static int no_passphrase(char *out, int size, int writing, void *ctx)
     return -1;
 }
 
-/* Returns NULL on success. Otherwise returns a description of the unusable file, whose path is *path. */
-static const char *load_files(SSL_CTX *ctx, const struct tls_context *c, const char **path)
+/* Returns NULL on success. Otherwise returns a description of the unusable file, whose path is *path. Sets *own
+ * to the first certificate that has been read, which belongs to `ctx`. */
+static const char *load_files(SSL_CTX *ctx, const struct tls_context *c, const char **path, const X509 **own)
 {
     const struct file *files = c->files;
     SSL_CTX_set_default_passwd_cb(ctx, no_passphrase);
@@ -434,12 +435,13 @@ static const char *load_files(SSL_CTX *ctx, const struct tls_context *c, const c
     *path = files[CERT].path;
     if (SSL_CTX_use_certificate_chain_file(ctx, *path) != 1)
         return "the certificate";
+    *own = SSL_CTX_get0_certificate(ctx);
 
+    /* OpenSSL has a slot for each type of key, so loading accepts a key of another type than the certificate's. */
     *path = files[KEY].path;
-    if (SSL_CTX_use_PrivateKey_file(ctx, *path, SSL_FILETYPE_PEM) != 1)
+    if (SSL_CTX_use_PrivateKey_file(ctx, *path, SSL_FILETYPE_PEM) != 1 ||
+        X509_check_private_key(*own, SSL_CTX_get0_privatekey(ctx)) != 1)
         return "the key";
-    if (SSL_CTX_check_private_key(ctx) != 1)
-        return "the certificate with the non-matching key";
 
     *path = files[CA].path;
     if (!*path)
@@ -459,10 +461,26 @@ static bool lacked_descriptor(void)
     return ERR_SYSTEM_ERROR(first) && (ERR_GET_REASON(first) == EMFILE || ERR_GET_REASON(first) == ENFILE);
 }
 
+#define PEM_ADVICE " (ASCII text whose lines end in LF or CR LF)"
+
 /* The first error in OpenSSL's queue is the root cause; the later ones were added by calling functions. */
-static void describe_file_error(const char *bad, const char *path, char *why, size_t why_len)
+static void describe_file_error(const char *bad, const char *path, const X509 *own, char *why, size_t why_len)
 {
-    unsigned long first = ERR_peek_error();
+    unsigned long first = ERR_peek_error(), last = ERR_peek_last_error();
+    bool is_mismatch =
+        ERR_GET_LIB(last) == ERR_LIB_X509 && (ERR_GET_REASON(last) == X509_R_KEY_VALUES_MISMATCH ||
+                                              ERR_GET_REASON(last) == X509_R_KEY_TYPE_MISMATCH);
+
+    /* The name reveals a reversed chain, and a first block that OpenSSL has skipped. */
+    if (is_mismatch && own) {
+        char name[160] = "";
+        X509_NAME_oneline(X509_get_subject_name(own), name, sizeof name);
+        snprintf(why, why_len,
+                 "cannot use %s %s: it does not belong to the certificate %s, the first that was read", bad,
+                 path, name);
+        return;
+    }
+
     bool locked = ERR_GET_REASON(first) == ERR_R_INTERRUPTED_OR_CANCELLED; /* caused by no_passphrase */
     bool is_malformed = ERR_GET_REASON(first) == ERR_R_UNSUPPORTED ||
                         (ERR_GET_LIB(first) == ERR_LIB_PEM && ERR_GET_REASON(first) == PEM_R_BAD_END_LINE);
@@ -472,11 +490,9 @@ static void describe_file_error(const char *bad, const char *path, char *why, si
     if (locked)
         reason = "the file is encrypted, and passphrases are not supported";
     else if (ERR_GET_LIB(first) == ERR_LIB_PEM && ERR_GET_REASON(first) == PEM_R_NO_START_LINE)
-        reason = "the file contains none in PEM format";
+        reason = "the file contains none in PEM format" PEM_ADVICE;
     else if (is_malformed)
-        reason = "the file is incomplete, or not in a supported PEM format";
-    else if (ERR_GET_LIB(first) == ERR_LIB_X509 && ERR_GET_REASON(first) == X509_R_KEY_VALUES_MISMATCH)
-        reason = "it does not belong to the certificate";
+        reason = "the file is incomplete, or not in a supported PEM format" PEM_ADVICE;
     snprintf(why, why_len, "cannot use %s %s: %s", bad, path, reason ? reason : "unknown reason");
 }
 
@@ -564,6 +580,7 @@ static bool has_expired(const SSL_CTX *ctx)
 static int read_files(struct tls_context *c, char *why, size_t why_len)
 {
     const char *path;
+    const X509 *own = NULL;
     ERR_clear_error();
     SSL_CTX *ctx = protocol_new(c);
     if (ctx && c->peers == PEERS_CLIENTS && !allow_clients(ctx, c->files[CA].path != NULL)) {
@@ -571,9 +588,9 @@ static int read_files(struct tls_context *c, char *why, size_t why_len)
         ctx = NULL;
     }
 
-    const char *bad = ctx ? load_files(ctx, c, &path) : NULL;
+    const char *bad = ctx ? load_files(ctx, c, &path, &own) : NULL;
     if (bad)
-        describe_file_error(bad, path, why, why_len);
+        describe_file_error(bad, path, own, why, why_len);
     c->is_reload_pending = bad && lacked_descriptor();
 
     /* A server keeps its valid certificate if an expired one is copied over it. */
@@ -696,8 +713,12 @@ int tls_context_offer(struct tls_context *c, struct tls *t)
 {
     (void)refresh(c);
     const char *name = SSL_get_servername(t->ssl, TLSEXT_NAMETYPE_host_name);
+    size_t len = name ? strlen(name) : 0;
+    if (len > 1 && name[len - 1] == '.') /* some clients send the final dot of a full DNS name */
+        len--;
+
     X509 *cert = c->ctx ? SSL_CTX_get0_certificate(c->ctx) : NULL;
-    if (!cert || X509_check_host(cert, name, 0, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS, NULL) != 1)
+    if (!cert || X509_check_host(cert, name, len, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS, NULL) != 1)
         return 0;
 
     /* OpenSSL keeps one certificate for each type of key, and might otherwise prefer the default one. */

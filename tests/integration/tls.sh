@@ -280,6 +280,7 @@ the_name_that_a_client_asks_for_chooses_the_certificate() {
 
   for version in -tls1_2 -tls1_3; do
     expect_served shop "$version" -servername SHOP.example.org
+    expect_served shop "$version" -servername shop.example.org.
     expect_served wild "$version" -servername other.example.org
     expect_served blog "$version" -servername blog.example.net
     for name in example.org a.b.example.org .example.net localhost; do expect_served first "$version" -servername "$name"; done
@@ -422,7 +423,14 @@ dozor.behaviors.register("echo", { init = function() return {} end, handle_call 
 dozor.spawn("tcp_server", { { port = 0, behavior = "echo", tls = { cert = arg[1], key = arg[2] } } })
 LUA
   run 1 "$dozor" run "$work/main.lua" pki/first.pem pki/second.key
-  expect err "$work/pki/second.key: it does not belong to the certificate"
+  expect err "$work/pki/second.key: it does not belong to the certificate /CN=first"
+
+  cat "$pki/intermediate.pem" "$pki/first.pem" >"$pki/reversed.pem"
+  KEY_TYPE=rsa:2048 issue rsa intermediate 90
+  for key in first rsa; do
+    run 1 "$dozor" run "$work/main.lua" pki/reversed.pem "pki/$key.key"
+    expect err "$key.key: it does not belong to the certificate /CN=intermediate"
+  done
 
   run 1 "$dozor" run "$work/main.lua" pki/first.key pki/first.pem
   expect err "cannot use the certificate $work/pki/first.key: the file contains none in PEM format"

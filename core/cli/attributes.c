@@ -7,6 +7,7 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/utf8.h"
 
 /* A value is a number only if printing that number gives the same text, so "007" and "1.10" stay strings. */
 static void build_attribute(struct build *b, const char *text)
@@ -84,9 +85,15 @@ int attributes_set(struct term_copy *attributes, const char *text, struct buf *w
         return ERR_CONFIG;
     }
 
+    const char *value = text + key_len + 1;
+    if (utf8_has_stray_end(text, key_len) || utf8_has_stray_end(value, strlen(value))) {
+        buf_printf(why, "the key or the value of '%.*s' " UTF8_STRAY_END, (int)key_len, text);
+        return ERR_CONFIG;
+    }
+
     build_map(&b, 1);
     build_string(&b, text, key_len);
-    build_attribute(&b, text + key_len + 1);
+    build_attribute(&b, value);
 
     int err = build_done(&b);
     err = err ? err : attributes_merge(attributes, &(struct term_copy){b.buf->data, b.buf->len});

@@ -17,6 +17,7 @@
 #include "api/plugin.h"
 #include "base/err.h"
 #include "base/near.h"
+#include "base/utf8.h"
 #include "host/host.h"
 #include "vm/eval.h"
 
@@ -88,6 +89,9 @@ int cli_read_secret(char **out, const char *path, struct buf *why)
     if (bad) {
         buf_printf(why, "%s: %s", path, bad);
     } else {
+        /* Nothing more is trimmed, because the running nodes use the secret with these characters. */
+        if (utf8_has_stray_end(secret, len))
+            cli_fail(0, "warning: %s: the secret " UTF8_STRAY_END ", which is part of it", path);
         mem_free(*out);
         *out = mem_strndup(secret, len);
     }
@@ -212,6 +216,16 @@ static int unknown_option(const struct cli_command *command, const char *name, s
     return cli_fail(EXIT_USAGE, "unknown option %.*s; see dozor %s --help", (int)len, name, command->name);
 }
 
+/* Reports an invalid value, which may be NULL. An invisible character is the likely cause, and `why` may hide it,
+ * or be overwritten by its carriage return. */
+static int fail_value(const char *source, const char *value, const char *why, size_t why_len)
+{
+    bool names_cause = why_len > 0 && memmem(why, why_len, UTF8_STRAY_END, strlen(UTF8_STRAY_END));
+    if (!names_cause && value && utf8_has_stray_end(value, strlen(value)))
+        return cli_fail(EXIT_USAGE, "%s: the value " UTF8_STRAY_END, source);
+    return cli_fail(EXIT_USAGE, "%s: %.*s", source, (int)why_len, why);
+}
+
 /* `source` is the option or the variable that an error names. */
 static int parse_host_option(struct cli_host *host, const char *name, const char *source, const char *value)
 {
@@ -224,8 +238,10 @@ static int parse_host_option(struct cli_host *host, const char *name, const char
     if (!err)
         return 0;
 
-    const char *what = strchr(error.message, ':'); /* skips the field name, which is spelled as in a config */
-    return cli_fail(EXIT_USAGE, "%s%s", source, what ? what : "");
+    const char *what =
+        strstr(error.message, ": "); /* skips the field name, which is spelled as in a config */
+    what = what ? what + 2 : error.message;
+    return fail_value(source, value, what, strlen(what));
 }
 
 static int parse_option(const struct cli_option *o, void *ctx, const char *source, const char *value)
@@ -242,7 +258,7 @@ static int parse_option(const struct cli_option *o, void *ctx, const char *sourc
     else
         *(bool *)member = true;
 
-    int code = err ? cli_fail(EXIT_USAGE, "%s: %.*s", source, (int)why.len, (const char *)why.data) : 0;
+    int code = err ? fail_value(source, value, (const char *)why.data, why.len) : 0;
     buf_fini(&why);
     return code;
 }
@@ -304,8 +320,12 @@ static int parse_list(const struct cli_option *o, void *ctx, const char *variabl
         return cli_fail(EXIT_FAILED, "%s", err_text(ERR_NOMEM));
 
     for (char *item = strtok_r(copy, o->separator, &rest); item && !code;
-         item = strtok_r(NULL, o->separator, &rest))
-        code = parse_option(o, ctx, variable, item);
+         item = strtok_r(NULL, o->separator, &rest)) {
+        if (*o->separator == ',') /* people type a space after a comma */
+            item += strspn(item, " ");
+        if (*item)
+            code = parse_option(o, ctx, variable, item);
+    }
     mem_free(copy);
     return code;
 }
@@ -316,6 +336,8 @@ static int parse_flag(const struct cli_option *o, void *ctx, const char *variabl
         return parse_option(o, ctx, variable, NULL);
     if (strcmp(value, "false") == 0)
         return 0;
+    if (utf8_has_stray_end(value, strlen(value)))
+        return fail_value(variable, value, "", 0);
     return cli_fail(EXIT_USAGE, "%s: expected true or false, got '%s'", variable, value);
 }
 
@@ -376,6 +398,9 @@ void cli_warn_misspelt_variables(const struct cli_command *command)
     }
 
     for (char **entry = environ; *entry; entry++) {
+        if (strncmp(*entry, UTF8_MARK PREFIX, strlen(UTF8_MARK PREFIX)) == 0) /* the first line of a file */
+            cli_fail(0, "warning: %.*s is ignored, because its name begins with a byte order mark",
+                     (int)strcspn(*entry + strlen(UTF8_MARK), "="), *entry + strlen(UTF8_MARK));
         if (strncmp(*entry, PREFIX, PREFIX_LEN) != 0)
             continue;
 

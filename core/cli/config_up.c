@@ -69,7 +69,7 @@ static const struct field node_fields[] = {
     {"id", FIELD_STRING, .at = NODE(id), .check = check_id},
     {"script", FIELD_STRING, .at = NODE(script)},
     {"args", FIELD_STRINGS, .at = NODE(args)},
-    {"attributes", FIELD_TERM, .at = NODE(attributes), .check = fields_check_map},
+    {"attributes", FIELD_TERM, .at = NODE(attributes), .check = config_check_attributes},
     {"behaviors", FIELD_STRINGS, .at = NODE(behaviors)},
     {"restart", FIELD_BOOL, .at = NODE(restart)},
     {"supervisors", FIELD_TERM, .at = NODE(supervisors), .check = check_supervisors},

@@ -97,6 +97,7 @@ static int parse_seeds(void *ctx, const char *value, struct buf *why)
         if (err)
             return err;
         value += len + (value[len] == ',');
+        value += strspn(value, " ");
     }
     return OK;
 }

@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/utf8.h"
 #include "cluster/cluster.h"
 #include "cluster/placement.h"
 #include "proc/links.h"
@@ -158,6 +159,9 @@ static int new_transport(struct host_cluster *c, const struct cluster_settings *
         .why = c->why,
         .why_size = sizeof c->why,
     };
+
+    if (utf8_has_stray_end(config.secret, config.secret_len))
+        log_warn(config.log, "the cluster's secret " UTF8_STRAY_END ", which is part of it", NULL);
 
     c->why[0] = 0;
     return c->network->make(c->network_ctx, &c->transport, &config);

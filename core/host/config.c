@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/log.h"
+#include "base/utf8.h"
 #include "proc/pid.h"
 #include "proc/rt.h"
 #include "sched/watchdog.h"
@@ -23,6 +24,10 @@
 #define WORKERS_PER_CONNECTION  4u
 #define DEFAULT_CONNECTIONS_MAX 8u
 #define CONNECTIONS_MAX         32u
+
+#define EXPECTED_STORE "expected a directory, a postgresql:// URL or \"memory\" (1 to %d bytes)"
+#define ODD_STORE_ADVICE                                                                                     \
+    ", without quotes or a $ reference; write ./ in front of a directory with : = \" ' or $"
 
 /* --- host settings --- */
 
@@ -43,31 +48,62 @@ static bool may_have_password(const char *s, size_t len)
     return (at && memchr(s, ':', (size_t)(at - s))) || memmem(s, len, "password=", strlen("password="));
 }
 
-/* True for a URL, even a misspelt one, and for libpq's "host=db port=5432" form. */
-static bool looks_like_address(const char *s, size_t len)
+/* True for a URL, even a misspelt one. */
+static bool resembles_url(const char *s, size_t len)
 {
-    const char *equals = memchr(s, '=', len);
-    bool has_keyword = equals && !memchr(s, '/', (size_t)(equals - s));
-    bool has_scheme = memmem(s, len, "://", 3) || starts_with(s, len, "postgres:") ||
-                      starts_with(s, len, "postgresql:") || starts_with(s, len, "postgres//") ||
-                      starts_with(s, len, "postgresql//");
     bool is_explicit_path = s[0] == '/' || s[0] == '.';
-    return has_scheme || has_keyword || (!is_explicit_path && may_have_password(s, len));
+    return memmem(s, len, "://", 3) || starts_with(s, len, "postgres//") ||
+           starts_with(s, len, "postgresql//") || (!is_explicit_path && may_have_password(s, len));
 }
 
-/* A malformed database address must not be mistaken for a directory. The error omits the value, which may
+/* True for libpq's "host=db port=5432", and for a value that has kept its quotes or an unexpanded reference. */
+static bool has_odd_first_part(const char *s, size_t len)
+{
+    for (size_t i = 0; i < len && s[i] != '/'; i++)
+        if (strchr(":=\"'$", s[i]))
+            return true;
+    return false;
+}
+
+/* A malformed database address must not be mistaken for a directory. Stray characters are refused, and not
+ * trimmed, because a directory with that odd name may have saved state. The error omits the value, which may
  * contain a password. */
+static int check_store(struct fields *x, const char *s, size_t len)
+{
+    static const char advice[] = "remove it, and rename any directory that has it";
+    if (utf8_has_stray_end(s, len))
+        return fields_fail(x, ERR_CONFIG, "the value " UTF8_STRAY_END "; %s", advice);
+
+    /* `dozor up` puts the config's directory, which may have any name, after this prefix. */
+    if (starts_with(s, len, "shared:") && !memmem(s, len, "://", 3))
+        return OK;
+
+    /* systemd and Docker keep a comment that follows a value in an environment file. */
+    if (memmem(s, len, " # ", 3))
+        return fields_fail(x, ERR_CONFIG, "the value has a comment after \" # \"; %s", advice);
+    if (is_postgres(s, len))
+        return OK;
+
+    bool is_quoted = s[0] == '"' || s[0] == '\'';
+    if (!is_quoted && resembles_url(s, len))
+        return fields_fail(x, ERR_CONFIG, EXPECTED_STORE, STORE_MAX - 1);
+    if (has_odd_first_part(s, len))
+        return fields_fail(x, ERR_CONFIG, EXPECTED_STORE ODD_STORE_ADVICE, STORE_MAX - 1);
+    return OK;
+}
+
 static int read_store(struct fields *x, struct read *r, void *target)
 {
     struct host_settings *settings = target;
     struct read copy = *r;
     const char *s;
     size_t len;
-    bool known = read_string(&copy, &s, &len) == OK && len > 0 && len < STORE_MAX && !memchr(s, 0, len);
-    if (!known || (!is_postgres(s, len) && looks_like_address(s, len)))
-        return fields_fail(x, ERR_CONFIG,
-                           "expected a directory, a postgresql:// URL or \"memory\" (1 to %d bytes)",
-                           STORE_MAX - 1);
+    if (read_string(&copy, &s, &len) || len == 0 || len >= STORE_MAX || memchr(s, 0, len))
+        return fields_fail(x, ERR_CONFIG, EXPECTED_STORE, STORE_MAX - 1);
+
+    int err = check_store(x, s, len);
+    if (err)
+        return err;
 
     memcpy(settings->store, s, len);
     settings->store[len] = 0;
@@ -250,6 +286,36 @@ bool config_is_host_and_port(const char *text)
     return colon && colon != text && end != colon + 1 && !*end && port >= 0 && port <= 65535;
 }
 
+static bool is_stray_string(const struct read *r)
+{
+    struct read copy = *r;
+    const char *s;
+    size_t len;
+    return read_string(&copy, &s, &len) == OK && utf8_has_stray_end(s, len);
+}
+
+int config_check_attributes(struct fields *x, const struct read *r, void *target)
+{
+    struct read entries = *r;
+    uint32_t count;
+    if (read_map(&entries, &count))
+        return fields_check_map(x, r, target);
+
+    while (count-- > 0) {
+        struct read key = entries;
+        (void)read_skip(&entries, NULL, NULL);
+        if (is_stray_string(&key) || is_stray_string(&entries)) {
+            const char *name = "";
+            size_t len = 0;
+            (void)read_string(&key, &name, &len);
+            return fields_fail(x, ERR_CONFIG, "the key or the value of '%.*s' " UTF8_STRAY_END, (int)len,
+                               name);
+        }
+        (void)read_skip(&entries, NULL, NULL);
+    }
+    return OK;
+}
+
 static int check_listen(struct fields *x, const struct read *r, void *target)
 {
     const struct cluster_settings *s = target;
@@ -309,7 +375,7 @@ static const struct field cluster_fields[] = {
      .most = HOUR_MS},
     {"reconnect_max_delay_ms", FIELD_COUNT, .at = CLUSTER(reconnect_max_delay_ms), .least = 1,
      .most = HOUR_MS},
-    {"attributes", FIELD_TERM, .at = CLUSTER(attributes), .check = fields_check_map},
+    {"attributes", FIELD_TERM, .at = CLUSTER(attributes), .check = config_check_attributes},
     {"tls", FIELD_TABLE, .table = tls_fields, .table_count = 3, .check = check_tls},
     {"secret_file", FIELD_STRING, .at = CLUSTER(secret_file)},
 };

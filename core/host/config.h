@@ -88,6 +88,9 @@ int cluster_settings_check(struct cluster_settings *s, struct fields *x);
 
 /* True if the text has the form HOST:PORT. The host is not resolved. */
 bool config_is_host_and_port(const char *text);
+/* The `check` of a field with a node's attributes. Refuses a key or a string with an invisible character at
+ * either end, because no `where` would match it. */
+int config_check_attributes(struct fields *x, const struct read *r, void *target);
 
 struct up_node {
     char *id;

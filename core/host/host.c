@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/line_queue.h"
+#include "base/utf8.h"
 #include "cluster/cluster.h"
 #include "host/events.h"
 #include "host/service.h"
@@ -668,14 +669,26 @@ static void use_drive(struct host *host, const struct host_drive *drive)
     host->vm_shared.simulation = drive->simulation;
 }
 
-/* Returns a copy of the variable's value, or NULL if it has none. Subprocesses must not inherit a key. */
+/* Returns a copy of the variable's value without its final line ends, or NULL if it has none. Subprocesses must
+ * not inherit a key. */
 static char *take_key(const char *variable)
 {
     const char *value = getenv(variable);
-    char *key = value && *value ? mem_strndup(value, strlen(value)) : NULL;
+    size_t len = value ? strlen(value) : 0;
+    while (len > 0 && (value[len - 1] == '\n' || value[len - 1] == '\r'))
+        len--;
+
+    char *key = len > 0 ? mem_strndup(value, len) : NULL;
     if (value)
         unsetenv(variable);
     return key;
+}
+
+/* Nobody would type the key as it is. `key` may be NULL. */
+static void warn_of_stray_end(const struct host *host, const char *variable, const char *key)
+{
+    if (key && utf8_has_stray_end(key, strlen(key)))
+        log_warn(&host->log, "the key " UTF8_STRAY_END ", which is part of it", "variable", variable, NULL);
 }
 
 int host_init(struct host *host, const struct host_setup *setup)
@@ -704,11 +717,16 @@ int host_init(struct host *host, const struct host_setup *setup)
     host->vm_shared.output = line_queue_new_stdout();
     err = host->vm_shared.output ? init_log(host, setup) : ERR_NOMEM;
     err = err ? err : init_runtime(host);
-    if (err)
+    if (err) {
         fini_base(host);
-    else if (!host->driven)
+        return err;
+    }
+
+    warn_of_stray_end(host, HOST_KEY_VARIABLE, host->dashboard_key);
+    warn_of_stray_end(host, HOST_READ_KEY_VARIABLE, host->dashboard_read_key);
+    if (!host->driven)
         host->rt.tracer = tracer_from_environment(&host->log);
-    return err;
+    return OK;
 }
 
 void host_fini(struct host *host)

@@ -8,6 +8,7 @@ endfunction()
 
 dz_shell_test(up LABELS first_tier)
 dz_shell_test(format4 LABELS first_tier)
+dz_shell_test(saved_files LABELS first_tier)
 foreach(name cli check profile coverage debugger loading variables saved_objects watch openapi fatal)
   dz_shell_test(${name})
 endforeach()

@@ -7,6 +7,7 @@ local shared_specs = require "dozor.routing.shared_specs"
 local http_json = require "dozor.runtime.http_json"
 local openapi = require "dozor.http.openapi"
 local process = require "dozor.process"
+local undefined = require "dozor.runtime.release.undefined"
 
 local M = {}
 
@@ -22,7 +23,7 @@ local function run_script(path)
   local me = process.self()
   rawset(_G, "arg", { [0] = path })
   process.spawn(function()
-    local ok, reason = pcall(chunk)
+    local ok, reason = pcall(undefined.guard(chunk))
     process.send(me, { failure = not ok and tostring(reason) })
   end)
 

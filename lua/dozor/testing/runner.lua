@@ -16,6 +16,7 @@ local store = require "dozor.store.client"
 local stubs = require "dozor.testing.stubs"
 local supervisor = require "dozor.supervisor"
 local supervisor_hint = require("dozor.routing.shared_specs").hint
+local undefined = require "dozor.runtime.release.undefined"
 local util = require "dozor.runtime.util"
 
 local CHECK_MS = 60000
@@ -192,7 +193,7 @@ local function load_tests(path)
   local chunk, why = loadfile(path)
   local ok, problem = chunk ~= nil, { text = why } ---@type boolean, table?
   if chunk then
-    ok, problem = xpcall(chunk, describe_load_error)
+    ok, problem = xpcall(undefined.guard(chunk), describe_load_error)
   end
   local crash = take_crashes()
   if ok then problem = crash end

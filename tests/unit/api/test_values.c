@@ -243,6 +243,18 @@ static void lua_literal_is_appended_as_one_value_and_its_errors_persist(void **s
     free(why);
 }
 
+static void lua_literal_may_have_a_byte_order_mark_but_no_undefined_variable(void **state)
+{
+    dz_builder *b = *state;
+    char *why;
+    assert_int_equal(dz_builder_lua(b, "\xef\xbb\xbf{ user = 'nobody' }", NULL), 0);
+
+    dz_builder_clear(b);
+    assert_int_equal(dz_builder_lua(b, "{ user = nobody }", &why), ERR_SCRIPT);
+    expect_text(why, "lua:1: 'nobody' is not defined");
+    free(why);
+}
+
 static void pid_round_trips_through_values_and_strings(void **state)
 {
     struct hosted *f = *state;
@@ -302,6 +314,7 @@ int main(void)
         TEST(nesting_has_a_limit),
         TEST(a_copy_takes_one_whole_value),
         TEST(lua_literal_is_appended_as_one_value_and_its_errors_persist),
+        TEST(lua_literal_may_have_a_byte_order_mark_but_no_undefined_variable),
         HOSTED(pid_round_trips_through_values_and_strings),
         HOSTED(invalid_pid_string_is_rejected_and_no_process_formats_as_empty),
     };

@@ -8,10 +8,10 @@ local module_globals = require "dozor.runtime.release.module_globals"
 local runtime_settings = require "dozor.runtime.settings"
 local snapshots = require "dozor.runtime.release.snapshot"
 local sources = require "dozor.runtime.release.sources"
+local undefined = require "dozor.runtime.release.undefined"
 
 local M = {}
 
-local GLOBALS = { __index = _G, __newindex = _G, is_global_environment = true }
 local ENOENT = 2
 local LUA_SEARCHER, C_SEARCHER = 4, 5 -- after those of dozor's modules, the program's, and package.preload
 
@@ -50,14 +50,41 @@ local function new_environment(copy)
     setfenv(2, getfenv(declare))
   end
 
-  return setmetatable(environment, copy.release and copy.release.fallback or GLOBALS)
+  return setmetatable(environment, copy.release and copy.release.fallback or undefined.GLOBALS)
+end
+
+--- Returns the message for a file that does not compile. The compiler's own message is misleading for UTF-16,
+--- and for a character that only looks like a quote or a space.
+---@param source string?
+---@param path string
+---@param err string the compiler's message
+---@return string
+function M.compile_error(source, path, err)
+  if source and source:find "%z" then return path .. ": it is not a text file in UTF-8" end
+
+  local token = err:match " near '([^'\"].*)$" -- other than a string
+  return token and token:find "[\128-\255]" and err .. "; " .. undefined.NOT_ASCII or err
+end
+
+--- Applies `undefined.guard` to a file of the project, but not to a rock, which its user cannot mend. Returns
+--- the chunk.
+---@param chunk function
+---@param path string
+---@return function
+function M.guard_project_file(chunk, path)
+  local _, is_in_project = sources.file_of(path)
+  local is_rock = ("/" .. path):find "/share/lua" -- the project's folder may be the home folder, or "/"
+  return is_in_project and not is_rock and undefined.guard(chunk) or chunk
 end
 
 --- Returns the chunk of a module, or raises the error that the standard `require` would.
 ---@return function
 function M.compile(name, source, path)
   local chunk, err = loadstring(source, "@" .. path)
-  return chunk or error(("error loading module '%s' from file '%s':\n\t%s"):format(name, path, err), 0)
+  if chunk then return chunk end
+
+  err = M.compile_error(source, path, err --[[@as string]])
+  error(("error loading module '%s' from file '%s':\n\t%s"):format(name, path, err), 0)
 end
 
 --- Attributes the latest changes of global variables to `copy`, if it is a copy of a module that can load
@@ -151,8 +178,15 @@ local function search(name, release)
   end
   sources.note_input(copy, "source", name)
 
-  local chunk = setfenv(M.compile(name, source, path), new_environment(copy))
+  local chunk = M.guard_project_file(setfenv(M.compile(name, source, path), new_environment(copy)), path)
   return sources.track(function() return run(copy, chunk, name) end, copy)
+end
+
+--- The searcher of a worker that bypasses the snapshot.
+local function search_disk(name)
+  local path, tried = package.searchpath(name, package.path)
+  local source = path and snapshots.read(path)
+  return path and source and M.guard_project_file(M.compile(name, source, path), path) or tried
 end
 
 --- True if `package.preload` has a loader for the module that the user's code has installed, rather than
@@ -402,8 +436,18 @@ local function observe_files()
   function _G.loadfile(path, ...)
     local text, missing = note_read(path)
     if missing then return nil, "cannot open " .. missing end
-    if text then return load(text, "@" .. path, ...) end
-    return loadfile(path, ...)
+
+    local chunk, err
+    if text then
+      chunk, err = load(text, "@" .. path, ...)
+    else
+      chunk, err = loadfile(path, ...)
+    end
+    if not err then return chunk end
+
+    -- The error may be that the file cannot be opened or read. A pipe cannot be read twice.
+    local may_read = not text and type(path) == "string" and not err:find "^cannot " and core.file_size(path)
+    return nil, M.compile_error(may_read and snapshots.read(path) or text, path, err)
   end
 
   function _G.io.open(...)
@@ -442,7 +486,7 @@ end
 ---@diagnostic enable: duplicate-set-field
 
 local function replace_searchers()
-  local search_disk, search_native = package.loaders[LUA_SEARCHER], package.loaders[C_SEARCHER]
+  local search_native = package.loaders[C_SEARCHER]
   package.loaders[LUA_SEARCHER] = function(name) return (is_bypassed and search_disk or search)(name) end
 
   package.loaders[C_SEARCHER] = function(name)

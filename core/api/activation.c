@@ -281,5 +281,7 @@ int activation_run(void *host, struct thread *t, struct proc *p, const struct vm
         return call->step == NATIVE_INIT ? ERR_NOMEM : ERR_ARGUMENT;
     if (call->step == NATIVE_END_TURN && c->activation->exit)
         process_begin_exit(t, p, c->activation->exit, 0);
+    if (call->step == NATIVE_HAS_TIMER)
+        return c->timers.count > 0;
     return call->step == NATIVE_IS_WAITING && (c->activation->calls.count > 0 || !list_empty(&c->watches));
 }

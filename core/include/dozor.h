@@ -982,9 +982,9 @@ DZ_API int dz_context_reply(dz_context *context, dz_from from, const dz_builder 
  * `message`). */
 DZ_API int dz_context_reply_error(dz_context *context, dz_from from, const char *code, const char *message,
                                   const dz_builder *fields);
-/* Sends a message to this process's `info` after delay_ms. The timer is cancelled when the process ends or
- * goes to sleep. Use an alarm if the timer must outlive the process. If `timer` is not NULL, `*timer` is set
- * to a nonzero id for dz_context_cancel_timer. */
+/* Sends a message to this process's `info` after delay_ms. The timer ends with the process, and keeps an
+ * idle durable process awake. Use an alarm if the timer must outlive the process. If `timer` is not NULL,
+ * `*timer` is set to a nonzero id for dz_context_cancel_timer. */
 DZ_API int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const dz_builder *message,
                                   uint64_t *timer);
 /* Returns true if the timer was cancelled, and false if it has already fired. The message of a timer that has

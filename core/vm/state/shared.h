@@ -99,6 +99,7 @@ enum vm_native_step {
     NATIVE_UPGRADE,
     NATIVE_END_TURN,   /* not a callback: begins the exit that a callback has requested */
     NATIVE_IS_WAITING, /* not a callback: returns 1 while the process waits for a reply or a descriptor */
+    NATIVE_HAS_TIMER,  /* not a callback: returns 1 while the process has a timer that has yet to fire */
     NATIVE_STEPS,
 };
 

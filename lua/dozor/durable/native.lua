@@ -95,6 +95,8 @@ end
 
 local function is_waiting() return run_native(C.NATIVE_IS_WAITING) == 1 end
 
+local function has_timer() return run_native(C.NATIVE_HAS_TIMER) == 1 end
+
 --- Lets the core begin an exit that the C callback has requested, and passes the callback's results through.
 --- This runs after the turn's commit, and before the core sends the reply.
 local function end_turn(...)
@@ -108,7 +110,7 @@ end
 ---@return table
 function M.wrap(name, is_unit)
   local behavior = behavior_of(name, core.describe_native(name), is_unit)
-  local callbacks = activations.wrap(name, behavior, is_unit, { is_busy = is_waiting })
+  local callbacks = activations.wrap(name, behavior, is_unit, { is_busy = is_waiting, has_timer = has_timer })
 
   local wrapped = {}
   for key, callback in pairs(callbacks) do

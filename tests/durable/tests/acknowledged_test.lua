@@ -312,7 +312,7 @@ test("neither a move nor a change from outside an operation creates an entity th
   test.equal(dozor.count "orders", 0)
 end)
 
-test("only a timer that a sleep drops is a mistake", function()
+test("only a timer that outlasts the idle timeout is a mistake", function()
   local Seat = {}
   function Seat:hold(ms) dozor.send_after(ms, dozor.self(), "give up") end
   function Seat:reconsider() dozor.cancel_timer(dozor.send_after(5000, dozor.self(), "give up")) end
@@ -325,6 +325,32 @@ test("only a timer that a sleep drops is a mistake", function()
   dozor.sleep(10000)
   local count, report = core.take_crashes()
   test.equal({ count, report:match "dozor.set_alarm" }, { 1, "dozor.set_alarm" })
+end)
+
+local function start_seats(spec)
+  local Seat = { is_held = false }
+  function Seat:get() return self.is_held end
+  function Seat:hold()
+    self.is_held = true
+    dozor.send_after(5000, dozor.self(), "release")
+  end
+  W.start_shared("orders", dozor.entity(Seat, { handle_info = function(self) self.is_held = false end }), spec)
+end
+
+test("an idle entity stays awake for its timer, and sleeps afterwards", function()
+  test.expect_crash "stays awake only for its timer"
+  start_seats()
+  W.ref():hold()
+  dozor.sleep(10000)
+  test.equal({ dozor.whereis(W.address()) == nil, W.ref():get() }, { true, false })
+end)
+
+test("a timer does not keep its entity from making room, which is reported", function()
+  start_seats { idle_timeout_ms = W.DAY_MS, max_children = 1 }
+  W.ref("1"):hold()
+  test.equal(W.ref("2"):get(), false)
+  local count, report = core.take_crashes()
+  test.equal({ count, report:match "has dropped its timer" }, { 1, "has dropped its timer" })
 end)
 
 test("an alarm waits for a message that was first postponed, and then interrupted", function()

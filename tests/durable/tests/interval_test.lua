@@ -38,12 +38,12 @@ test("an interval starts after its turn is saved, and counts from the call", fun
   test.equal({ ticks[2] - began, ticks[3] - began }, { 400, 500 })
 end)
 
-test("a sleep that drops an interval is reported", function()
+test("an interval keeps an idle child awake, which is reported once", function()
   local ticks = start_room(1000)
   dozor.call(room, { period_ms = 5000 })
-  dozor.sleep(20000)
+  dozor.sleep(21000)
   local count, report = core.take_crashes()
-  test.equal({ ticks, count, report:match "send_interval" }, { {}, 1, "send_interval" })
+  test.equal({ #ticks, count, report:match "send_interval" }, { 4, 1, "send_interval" })
 end)
 
 test("ticks do not hold up the handover of a child that is always behind", function()

@@ -147,7 +147,7 @@ end
 dozor.sim.note("features: " .. table.concat(mix.names, ","))
 test.expect_crash "a planned crash"
 if mix.returned_state then test.expect_crash "can only be changed in place" end
-if mix.deferred_reply then test.expect_crash "has dropped its timer" end -- once the caller has given up; see witness.terminate
+if mix.deferred_reply then test.expect_crash "its timer from dozor.send_after" end -- once the caller has given up; see witness.terminate
 if mix.old_code then test.expect_crash "handle_info" end
 if mix.max_children then test.expect_crash "the step 'add' of the workflow" end
 

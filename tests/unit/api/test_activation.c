@@ -163,6 +163,19 @@ static void idle_units_sleep_unless_they_await_a_reply(void **state)
     assert_string_equal(f->heard.last, "9");
 }
 
+static void an_idle_durable_unit_stays_awake_for_its_timer(void **state)
+{
+    struct hosted *f = *state;
+    const char *spec =
+        "{ name = \"naps\", child_template = { behavior = \"ledger\" }, idle_timeout_ms = 20 }";
+
+    assert_int_equal(start_shared(f, spec, NULL), 0);
+    /* A new process first checks its idle timeout after a second. */
+    call_number(f, "<@naps/a>", "{ op = \"timer\", ms = 1200, body = \"tick\" }");
+    seen_await(&f->heard, 1);
+    assert_string_equal(f->heard.last, "\"tick\"");
+}
+
 static void a_unit_that_is_not_durable_rejects_request_ids(void **state)
 {
     struct hosted *f = *state;
@@ -433,6 +446,7 @@ int main(void)
         LEDGER_TEST(an_alarm_survives_a_crash),
         LEDGER_TEST(a_plain_process_has_no_alarms_and_no_token),
         LEDGER_TEST(idle_units_sleep_unless_they_await_a_reply),
+        LEDGER_TEST(an_idle_durable_unit_stays_awake_for_its_timer),
         LEDGER_TEST(a_unit_that_is_not_durable_rejects_request_ids),
         LEDGER_TEST(old_record_is_upgraded_and_newer_record_is_rejected),
         LEDGER_TEST(reading_a_new_child_leaves_no_record),

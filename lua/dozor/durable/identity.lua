@@ -5,32 +5,29 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
 local home = require "dozor.durable.home"
-local log = require "dozor.log"
 local paths = require "dozor.runtime.path"
+local runtime_settings = require "dozor.runtime.settings"
 
 local M = {}
-
-local has_warned = {} -- by behaviour name
 
 local function invalid(name, field, text)
   local fields = { field = field, durable = true, declined = field == "store" or nil }
   errors.raise("invalid_spec", ("durable behaviour '%s': %s"):format(name, text), fields)
 end
 
-local function warn_of_missing_supervisor(name)
-  if has_warned[name] or core.simulated then return end
-  has_warned[name] = true
-  log.warn("a durable process has no supervisor, so its state will not be saved", { behavior = name })
-end
-
---- Raises `invalid_spec` unless the starting process, which is not a unit, can use its path as its key. A
---- process without a path gets a warning instead, and saves nothing.
+--- Raises `invalid_spec` unless the starting process, which is not a unit, can use its path as its key. In a
+--- test or a simulation, a process without a path may start, and saves nothing.
 ---@param name string
 ---@param behavior table
 ---@param key string? the path
 ---@param has_generated_id boolean?
 function M.check_key(name, behavior, key, has_generated_id)
-  if not key then return warn_of_missing_supervisor(name) end
+  if not key then
+    if core.simulated or runtime_settings.get "is_testing" then return end
+    local text = "a process without a supervisor cannot save its state; make it a child of a named "
+      .. "supervisor, or remove `durable`"
+    return invalid(name, "behavior", text)
+  end
 
   if behavior[behaviors.ENTITY] then
     local text = "an entity or a workflow must fail over by itself. Make it a direct child of "

@@ -11,6 +11,7 @@ local log = require "dozor.log"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local saved = require "dozor.testing.saved"
+local runtime_settings = require "dozor.runtime.settings"
 local spawn = require "dozor.runtime.spawn"
 local store = require "dozor.store.client"
 local stubs = require "dozor.testing.stubs"
@@ -379,6 +380,7 @@ end
 ---@param filter string only tests whose names contain this string are run
 ---@param ... string the test files
 function M.run(filter, ...)
+  runtime_settings.set("is_testing", true) -- see durable/identity.lua
   supervisor.start_shared = start_everywhere
   for _, path in ipairs { ... } do
     load_tests(path)

@@ -138,3 +138,12 @@ test("the calls avoid a member that is stopping by itself", function()
   test.equal(call_all(pid, 4), { "odd", 4, "odd", 8 })
   test.equal(dozor.behaviors.get("pool").stats(pid).queued, 0)
 end)
+
+test("a pool refuses durable members, although a test may spawn one", function()
+  dozor.behaviors.register("durable_member", { durable = { "n" }, init = function() return { n = 0 } end })
+  for _, behavior in ipairs { "wallet", "durable_member" } do
+    local err = test.raises("a pool's member cannot save its state", dozor.spawn, "pool", { { behavior = behavior, size = 1 } })
+    test.equal((err.reason or err).code, "invalid_spec")
+  end
+  assert(dozor.alive(dozor.spawn "durable_member"))
+end)

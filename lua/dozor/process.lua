@@ -498,7 +498,7 @@ end
 ---@param reason? any default "normal"
 function M.exit(reason)
   local is_normal = reason == nil or errors.is_normal_exit(reason)
-  if is_normal and core.is_holding() then ports.activation.before_normal_exit() end
+  if is_normal and core.is_holding() then ports.activation.before_normal_exit(reason or "normal") end
   core.exit(reason)
 end
 

@@ -209,43 +209,89 @@ end)
 
 -- ----------------------------------------------------------------------------------------------------------------------- exits
 
-test("a normal exit warns only if it discards a change or a message", function()
-  local me = dozor.self()
-  local before_exit = {
-    nothing = function() end,
-    change = function(state) state.score = 1 end,
-    send = function() dozor.send(me, "lost") end,
-    shutdown = function(state)
-      state.score = 1
-      dozor.exit { code = "shutdown", cause = "over" }
-    end,
-    enqueue = function() dozor.enqueue(dozor.address("matches", "other"), "nothing") end,
-  }
-  dozor.behaviors.register("match", {
-    durable = true,
-    init = function() return { score = 0 } end,
-    handle_call = function(_, state) return state.score end,
-    handle_cast = function(action, state)
-      if action == "finish" then
-        state.score = 7
-        dozor.cast(dozor.self(), "nothing")
-        return
-      end
-      before_exit[action](state)
-      dozor.exit "normal"
-    end,
-  })
-  S.start_shared { name = "matches", child_template = { behavior = "match", restart = "transient" } }
-  for _, case in ipairs { { "nothing", 0 }, { "change", 1 }, { "send", 1 }, { "shutdown", 1 }, { "enqueue", 1 }, { "finish", 0 } } do
-    local action, match = case[1], dozor.address("matches", case[1])
-    local warnings = warnings_of(function()
-      dozor.call(match, {})
-      dozor.cast(match, action)
-      test.eventually(function() return not dozor.whereis(match) end)
-    end)
-    test.equal({ action, #warnings }, case)
-    test.equal(dozor.call(match, {}), action == "finish" and 7 or 0)
+--- What the handlers of "match" do before they exit normally.
+local before_exit = {
+  nothing = function() end,
+  change = function(state) state.score = 1 end,
+  send = function(_, observer) dozor.send(observer, "sent") end,
+  enqueue = function() dozor.enqueue(dozor.address("matches", "other"), { action = "note" }) end,
+  default_reason = function(state)
+    state.score = 1
+    dozor.exit()
+  end,
+  shutdown = function(state)
+    state.score = 1
+    dozor.exit { code = "shutdown", cause = "over" }
+  end,
+  refuse = function(state)
+    state.score = 1
+    dozor.reject "no"
+  end,
+  unyieldable = function(state)
+    state.score = 1
+    string.gsub("x", "x", function() dozor.exit "normal" end)
+  end,
+}
+
+local function play(message, state)
+  if message == "get" then return state.score end
+  if message.action == "note" then
+    state.score = state.score + 1
+    return
   end
+  before_exit[message.action](state, message.observer)
+  dozor.exit "normal"
+end
+
+dozor.behaviors.register("match", {
+  durable = true,
+  init = function() return { score = 0 } end,
+  handle_call = play,
+  handle_cast = play,
+  handle_info = play,
+})
+
+local function start_matches() S.start_shared { name = "matches", child_template = { behavior = "match", restart = "transient" } } end
+
+--- Sends an action to a new match with `dozor[how]`. Returns the number of warnings, and the score that the exit has left.
+local function exit_after(how, action)
+  local match = dozor.address("matches", how .. " " .. action)
+  local warnings = warnings_of(function()
+    dozor.call(match, "get")
+    pcall(dozor[how], dozor.whereis(match), { action = action, observer = dozor.self() })
+    test.eventually(function() return not dozor.whereis(match) end)
+  end)
+  return { #warnings, dozor.call(match, "get") }
+end
+
+test("a normal exit commits the turn of a cast or a message", function()
+  start_matches()
+  for notes, how in ipairs { "cast", "send" } do
+    test.equal({ exit_after(how, "change"), exit_after(how, "default_reason") }, { { 0, 1 }, { 0, 1 } })
+    test.equal({ exit_after(how, "send"), dozor.receive(1000) }, { { 0, 0 }, "sent" })
+    test.equal(exit_after(how, "enqueue"), { 0, 0 })
+    test.eventually(function() return dozor.call(dozor.address("matches", "other"), "get") == notes end)
+  end
+end)
+
+test("a durable process that a test has spawned sends its messages before a normal exit, too", function()
+  dozor.cast(dozor.spawn "match", { action = "send", observer = dozor.self() })
+  test.equal(dozor.receive(1000), "sent")
+end)
+
+test("an exit discards a turn that has given up or cannot wait, and warns", function()
+  start_matches()
+  for _, action in ipairs { "shutdown", "refuse", "unyieldable" } do
+    test.equal({ action, exit_after("cast", action) }, { action, { 1, 0 } })
+  end
+end)
+
+test("a normal exit discards a call's turn, and warns only if that loses a change or a message", function()
+  start_matches()
+  for action, warnings in pairs { nothing = 0, change = 1, send = 1, enqueue = 1 } do
+    test.equal({ action, exit_after("call", action) }, { action, { warnings, 0 } })
+  end
+  test.equal({ dozor.receive(1000) == nil, dozor.call(dozor.address("matches", "other"), "get") }, { true, 0 })
 end)
 
 test("idle_timeout_ms warns if the template is a supervisor", function()

@@ -32,12 +32,13 @@ local refuse = activations.refuse
 local INTERNAL = definitions.INTERNAL
 local SMALL_SIGNAL_BYTES = 64 * 1024
 local NOT_STARTED = { code = "not_started", message = "the workflow has not been started" }
+local OTHER_INPUT = { code = "already_started", message = "the workflow has started with another input" }
 local IS_ORDERED = util.set_of { "cancel", "resume", "retry" }
 local READS = util.set_of { "get", "await", "result" }
 local ALWAYS_FINISHES = util.set_of { "retry", "forget", "expire" } -- even if they have listed no action
 
 --- No later attempt of a durable message could overcome these refusals, so they are only logged.
-local IS_OBSOLETE = util.set_of { "already_finished", "not_started", "not_cancellable" }
+local IS_OBSOLETE = util.set_of { "already_finished", "already_started", "not_started", "not_cancellable" }
 
 -- --------------------------------------------------------------------------------------------- operations --
 
@@ -46,10 +47,16 @@ local IS_OBSOLETE = util.set_of { "already_finished", "not_started", "not_cancel
 local handle = { pause = machine.pause, resume = machine.resume, abort = machine.abort }
 
 function handle.start(turn, request)
-  if turn.workflow.status then return nil end
+  local digest = core.digest(request.value)
+  if turn.workflow.status then
+    local is_same = digest == (turn.run.input_digest or digest)
+    return not is_same and OTHER_INPUT or nil
+  end
+
   local err = driver.set_state(turn, replays.initial_state(turn.definition, request.value))
   if err then return err end
 
+  turn.run.input_digest = digest
   turn.run.trace = core.trace()
   if not turn.run.trace then driver.begin_trace(turn) end
 
@@ -202,6 +209,7 @@ local function on_call(definition, message, state, from)
   if READS[operation] then return defer(state, request, from) end
 
   err = change(definition, state, request, turns.of(activations.current()).called_at)
+  if err == OTHER_INPUT then return false end -- an error would stop a script that starts it at each boot
   if err then return refuse(err) end
   return true -- a reply is saved with its request id, and must not keep a copy of the state after "forget"
 end

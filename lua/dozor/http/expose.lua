@@ -20,6 +20,7 @@ M.REFUSAL_STATUS = 409
 M.MAX_KEY_BYTES = 255
 
 local PARAMETERS = { "supervisor", "id", "operation" }
+local OTHER_INPUT = { code = "already_started", message = "the workflow has started with another input" }
 
 -- -------------------------------------------------------------------------------------------- definitions --
 
@@ -262,6 +263,8 @@ function M.server(exposed, statuses)
     if behavior.operations[name].accepts == nil then argument = nil end
 
     local ok, result = pcall(call, behavior, request, argument)
+    local is_ignored = result == false and name == "start" and behavior[behaviors.WORKFLOW]
+    if is_ignored then return M.REFUSAL_STATUS, OTHER_INPUT end
     if ok then return 200, result end
 
     local has_failed = behavior[behaviors.WORKFLOW] and name == "result" and result.is_reply

@@ -22,6 +22,7 @@ M.HAS_ENDED = HAS_ENDED
 --- The work in progress. Its size does not depend on the number of steps that have ended.
 ---@class dozor.workflow.Run
 ---@field key? string the random beginning of every step's key
+---@field input_digest? integer of the first run's input; if the record has none, `start` confirms any input
 ---@field trace? string the context of its steps
 ---@field number integer 1, and one more after each `continue_as_new`
 ---@field first_seq? integer of the run's first row in the history

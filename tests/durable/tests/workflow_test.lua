@@ -34,6 +34,44 @@ test("a workflow runs its steps, shows its state at each, and keeps its history 
   test.raises("already_finished", dozor.call, order(), { signal = "card" })
 end)
 
+test("start confirms only the input of the first run", function()
+  start(function(flow, state)
+    if state.customer then flow.continue_as_new { round = 2 } end
+  end, { customer = "ann", seats = { 1, 2 } })
+  W.ref():result()
+  dozor.sleep(5000)
+  test.equal(dozor.whereis(order()), nil)
+  local saves, answers = W.saves(), {}
+  for i, input in ipairs { { seats = { 1, 2 }, customer = "ann" }, { customer = "bob", seats = { 1, 2 } }, { round = 2 }, {} } do
+    answers[i] = W.ref():start(input)
+  end
+  test.equal({ answers, W.saves(), get().round }, { { true, false, false, false }, saves, 2 })
+end)
+
+test("an enqueued start with another input is dropped, and holds up no signal", function()
+  start(function(flow, state) return { state.customer, (flow.wait "go") } end, { customer = "ann" })
+  W.start_shared("desks", dozor.entity {
+    order = function()
+      dozor.queue("orders", "1"):start { customer = "bob" }
+      dozor.enqueue(order(), { signal = "go", value = 7 })
+    end,
+  })
+  dozor.ref("desks", "a"):order()
+  test.equal({ W.ref():result(), store.call("count_messages", "orders/1") }, { { "ann", 7 }, 0 })
+end)
+
+test("a record without the digest of its input confirms any start", function()
+  local machine = require "dozor.workflow.machine"
+  local real_start = machine.start
+  function machine.start(turn, ...)
+    turn.run.input_digest = nil
+    return real_start(turn, ...)
+  end
+  start(function() end, { customer = "ann" })
+  machine.start = real_start
+  test.equal({ W.ref():start { customer = "bob" }, get().customer }, { true, "ann" })
+end)
+
 test("a short step costs one save, and get replies while a step runs", function()
   start(function(flow)
     for _ = 1, 20 do flow.step("short", function() end) end

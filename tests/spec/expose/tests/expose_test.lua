@@ -136,6 +136,14 @@ test("of a workflow's own field, a client sees only the status, the step and an 
   test.equal({ post("jobs/bad/await").json, post("jobs/bad/get").json }, { failing, failing })
 end)
 
+test("a second start with another input gets a 409", function()
+  for _ = 1, 2 do
+    test.equal(outcome("jobs/a/start", '{"fails":false}'), { 200, true })
+  end
+  local response = post("jobs/a/start", '{"fails":true}')
+  test.equal({ response.status, response.json.code, post("jobs/a/get").json.fails }, { 409, "already_started", false })
+end)
+
 test("a signal takes its value as the body, and a client sees the progress of a list", function()
   post "batches/a/start"
   test.equal(post("batches/a/await").json, { workflow = { status = "waiting", step = "approve" } })

@@ -96,8 +96,8 @@
     X(ERR_NOTFOUND, -43, "not_found", "not found")                                                           \
     /* The request id was already used for a different message. Field: `id`. */                              \
     X(ERR_IDCONFLICT, -44, "id_conflict", "the id was used for a different message")                         \
-    /* A repeated call was not handled, because its request id may have expired. An earlier attempt may      \
-     * have taken effect. */                                                                                 \
+    /* A repeated call was not handled, because its request id may have expired, or because an earlier       \
+     * attempt of the calling handler or step has made its change. It may have taken effect. */              \
     X(ERR_OUTCOME, -45, "outcome_unknown", "the request id may have expired")                                \
     /* The call was part of a cycle of calls, and was not handled. Field: `cycle`, a list of paths. */       \
     X(ERR_DEADLOCK, -46, "deadlock", "the call was part of a cycle of calls")                                \

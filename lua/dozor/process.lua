@@ -8,7 +8,6 @@ local errors = require "dozor.runtime.errors"
 local gate = require "dozor.runtime.gate"
 local log = require "dozor.log"
 local paths = require "dozor.runtime.path"
-local diagnostics = require "dozor.runtime.diagnostics"
 local ports = require "dozor.runtime.ports"
 local core_request = require "dozor.runtime.request"
 local sources = require "dozor.runtime.release.sources"
@@ -286,12 +285,13 @@ function M.cancel_alarm(name) return ports.activation.cancel_alarm(name) end
 ---@param options? dozor.EnqueueOptions
 function M.enqueue(address, msg, options)
   core.check_effect "dozor.enqueue"
-  ports.activation.enqueue(to_address(address), msg, options)
-
   local attempt = next(core_request.attempts) and core_request.attempts[core.self()]
-  if not attempt or options and options.id then return end
-  local text = "the step '%s' enqueues a message in each attempt; use flow.queue, or give it { id = key }"
-  diagnostics.report(text:format(attempt.name))
+  if attempt and not (type(options) == "table" and options.id) then
+    local text = "the step '%s' enqueues a message in each attempt; use flow.queue, or give it { id = key }"
+    errors.raise("bad_argument", text:format(attempt.name), { call = "enqueue" })
+  end
+
+  ports.activation.enqueue(to_address(address), msg, options)
 end
 
 function M.forget(extra)

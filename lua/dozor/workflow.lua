@@ -323,6 +323,7 @@ return function(definition)
       names = checked.names,
       name_of_internal = name_of_internal,
       reads = READS,
+      repeatable = util.merge({ start = true }, READS),
       ordering = { is_ordered = is_ordered_here, expects_call = has_deadline },
       postpones = "too_many_signals",
       writes_history = true,

@@ -54,6 +54,7 @@ local MAX_GROUP_MS = 10 -- limits how long slow handlers delay the replies of ea
 ---@field bytes integer
 ---@field traces? string[] the trace contexts of the turns whose spans are exported
 ---@field positions? table<string, integer> the index of each id in `requests`
+---@field amendments? any[] see `amend_at_next_change`
 ---@field requests? any[] this field and the next four are as in dozor.store.Save
 ---@field sent? string[]
 ---@field handled? any[]
@@ -100,6 +101,20 @@ local function add_requests(group, requests)
     group.positions[requests[i]] = position
     table.move(requests, i, i + 2, position, group.requests)
   end
+end
+
+--- Replaces request rows of the turn that has just ended, if a later turn changes the record in the same
+--- save. A row can then rely on the record's version to show that nothing has changed since its turn.
+---@param activation dozor.durable.Activation
+---@param requests any[] as in dozor.store.Save
+function M.amend_at_next_change(activation, requests)
+  local group = activation.group
+  if group then group.amendments = util.append(group.amendments or {}, requests) end
+end
+
+local function apply_amendments(group)
+  add_requests(group, group.amendments)
+  group.amendments = nil
 end
 
 --- Makes the group's save delete a handled message. If the message was in a retry queue, the save also
@@ -359,6 +374,9 @@ function M.end_turn(activation, reply, value, requests, receipt)
   end
 
   hold_reply(reply)
+  if has_changed and activation.group and activation.group.amendments then
+    apply_amendments(activation.group)
+  end
   local is_full = join_group(activation, ended, requests)
   commit_when_due(activation, ended, is_full)
   return NOREPLY

@@ -23,6 +23,7 @@ local NOT_AN_OPERATION = "a message for the entity '%s' must be \"operation\" or
 ---   to the class, or nil for any other message
 ---@field ordering? dozor.durable.Ordering
 ---@field reads? table<string, true> the operations that never change anything
+---@field repeatable? table<string, true> the operations that repeated work may call again (marks.lua)
 ---@field postpones? string an error code. A durable message that is refused with this code is postponed until
 ---   `inbox.resume_postponed`
 ---@field writes_history? true the class appends its own rows, in place of those of history_rows.lua

@@ -25,6 +25,7 @@ local commit = require "dozor.durable.commit"
 local identified_calls = require("dozor.runtime.request").identified_calls
 local known_ids = require "dozor.durable.known_ids"
 local diagnostics = require "dozor.runtime.diagnostics"
+local marks = require "dozor.durable.marks"
 local operations = require "dozor.durable.operations"
 local process = require "dozor.process"
 local record = require "dozor.durable.record"
@@ -74,6 +75,7 @@ local NOT_APPLIED, KEEP_NOT_APPLIED_MS = "\192", 366 * 24 * 3600 * 1000
 ---@field fits_schema? true the code on the step's node accepts the message; see refusals.of_schema
 ---@field sender? string describes the calling code, for a diagnostic. Set only if that code may run again
 ---   after a failure, and would then repeat the call with a new id
+---@field works? dozor.durable.Work[] the work that the call is part of; only with an automatic id
 
 ---@class dozor.durable.IdentifiedCall
 ---@field activation dozor.durable.Activation
@@ -91,6 +93,7 @@ local NOT_APPLIED, KEEP_NOT_APPLIED_MS = "\192", 366 * 24 * 3600 * 1000
 ---@field has_changed? boolean the turn that has deferred the call has changed something
 ---@field needs_receipt? boolean the receipt is saved even if the turn that replies changes nothing
 ---@field repeats? dozor.From[] the attempts that have joined the call
+---@field marks? dozor.durable.Mark[] one for each of the request's `works`
 local Call = {}
 Call.__index = Call
 
@@ -300,11 +303,47 @@ end
 
 local function report_nested_change(activation, request)
   local text = "%s changes another entity with dozor.ref (the operation '%s' of '%s'), and would change it "
-    .. "again after a crash; use dozor.queue or flow.ref, or give the reference an id or retry"
+    .. "again or fail if it were repeated; use dozor.queue or flow.ref, or give the reference an id or retry"
   diagnostics.report(text:format(request.sender, operations.name_of(request.message), activation.class.name))
 end
 
 local function id_of(request) return request.id or automatic_id(request.slot, request.number) end
+
+--- Ends the turn of a call that has a change to mark (marks.lua). Its receipt gets a row, like the marks.
+---@param call dozor.durable.IdentifiedCall
+---@param request dozor.durable.IdentifiedRequest
+---@param receipt string
+---@param value? string the encoded state; nil if the handler has not run, because the call is a repeat
+local function finish_marked(call, request, receipt, reply, value)
+  local activation = call.activation
+  local rows = { id_of(request), receipt, call.keep_ms }
+  update_look_ahead(activation, rows[1], receipt)
+
+  local outdated = marks.add_rows(rows, activation, request, assert(call.marks), receipt, value == nil)
+  reply = commit.end_turn(activation, reply, value, rows)
+  commit.amend_at_next_change(activation, outdated)
+  return reply
+end
+
+--- Checks whether an earlier attempt of the call's work has made its change. Returns false if the handler
+--- must run. Otherwise ends the turn, and returns true and the value that `handle_call` must return.
+---@param call dozor.durable.IdentifiedCall
+---@param request dozor.durable.IdentifiedRequest
+local function finish_if_repeated_work(call, request)
+  local activation = call.activation
+  call.marks = marks.find(activation, request)
+  if not call.marks then return false end
+
+  local is_repeat, receipt = marks.judge(activation, request, call.marks)
+  if not is_repeat then return false end
+  turns.of(activation).kind = "skipped"
+
+  -- The marks now pass to this attempt, so a retry of this very call needs a receipt of its own.
+  if receipt then return true, finish_marked(call, request, receipt, replay(call, receipt)) end
+
+  refuse(call.from, marks.report_repeat(activation, request))
+  return true, commit.end_turn(activation, NOREPLY, nil, marks.rows_of_renewal(call.marks))
+end
 
 --- Ends the turn of a refused call. The id gets a receipt only if the caller asked for refusals to be saved
 --- (`saves_refusal`), or if the turn has already sent a successful reply.
@@ -326,6 +365,7 @@ end
 local function finish(call, request, ...)
   local activation = call.activation
   local reply, state = ...
+  activation.request = false
   if state ~= nil then turns.take_state(activation, state, "handle_call") end
   if activation.turn and activation.turn.refusal then return finish_refused(call, request) end
 
@@ -337,9 +377,9 @@ local function finish(call, request, ...)
 
   local value = record.encode(activation)
   local has_changed = value ~= activation.value or record.has_effects(activation)
-  if has_changed and request.sender and record.has_changed(activation, value) then
-    report_nested_change(activation, request)
-  end
+  local is_nested_change = has_changed and request.sender and record.has_changed(activation, value)
+  if is_nested_change then report_nested_change(activation, request) end
+  local needs_marks = is_nested_change and call.marks
 
   local receipt, has_replied = call.receipt, activation.turn and activation.turn.has_replied
   if reply == NOREPLY and not receipt then
@@ -360,12 +400,13 @@ local function finish(call, request, ...)
     if not needs_receipt then return commit.end_turn(activation, reply, value) end
     receipt = receipt or pack({ true, reply, call.digest }, "reply")
 
-    if request.slot and #receipt <= record_receipts.MAX_BYTES then
+    if request.slot and #receipt <= record_receipts.MAX_BYTES and not needs_marks then
       return commit.end_turn(activation, reply, value, nil, record_receipts.new_entry(request, receipt))
     end
     call.id = id_of(request)
   end
 
+  if needs_marks then return finish_marked(call, request, receipt, reply, value) end
   update_look_ahead(activation, call.id, receipt)
   return commit.end_turn(activation, reply, value, { call.id, receipt, call.keep_ms })
 end
@@ -416,6 +457,12 @@ function M.handle_call(activation, request, from)
     end
   end
 
+  if request.works and activation.key then
+    local is_answered, reply = finish_if_repeated_work(call, request)
+    if is_answered then return reply end
+  end
+
+  activation.request = request
   identified_calls[from] = setmetatable(call, Call)
   return finish(call, request, handler(request.message, activation.state, from))
 end

@@ -26,6 +26,7 @@ local M = {}
 ---@field has_replied? true the turn has sent a successful reply to a deferred call
 ---@field refusal? { code: string, message: string } see refusals.lua
 ---@field called_at? number when an ordered call (work_scheduler.lua) was made, in Unix ms
+---@field works? dozor.durable.Work[] see repeats.lua
 ---@field message? dozor.durable.Message for a delivery
 ---@field name? string the alarm's name; this field and the next two are set only in an alarm's turn
 ---@field retry? dozor.durable.Alarm replaces the alarm if the turn fails

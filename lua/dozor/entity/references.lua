@@ -11,6 +11,7 @@ local operations = require "dozor.durable.operations"
 local paths = require "dozor.runtime.path"
 local ports = require "dozor.runtime.ports"
 local process = require "dozor.process"
+local repeats = require "dozor.durable.repeats"
 local core_request = require "dozor.runtime.request"
 
 local M = {}
@@ -83,12 +84,15 @@ end
 -- -------------------------------------------------------------------------------------------------- calls --
 
 --- Describes the running code if a failure may run it again, with new automatic ids for its calls.
+---@return string? sender
+---@return dozor.durable.Work[]? works nil if a repeat cannot be recognized
 local function repeatable_sender()
   if core.is_holding() then
-    return ("a handler of '%s'"):format(ports.activation.find_current().class.name)
+    local activation = ports.activation.find_current()
+    return ("a handler of '%s'"):format(activation.class.name), repeats.works_of_turn(activation)
   end
   local attempt = next(core_request.attempts) and core_request.attempts[core.self()]
-  return attempt and ("the step '%s'"):format(attempt.name)
+  if attempt then return ("the step '%s'"):format(attempt.name), repeats.works_of_step(attempt) end
 end
 
 function senders.ref(address, message, options)
@@ -101,7 +105,8 @@ function senders.ref(address, message, options)
     timeout_ms = options.timeout_ms
   end
 
-  return ports.address.call_once(address, message, timeout_ms, repeatable_sender())
+  local sender, works = repeatable_sender()
+  return ports.address.call_once(address, message, timeout_ms, sender, nil, works)
 end
 
 local Ref = new_kind "ref"

@@ -317,7 +317,8 @@ local function new_slot() return core.pack { core.random_id(), core.random_id() 
 ---@param timeout_ms? dozor.Time
 ---@param sender? string see dozor.durable.IdentifiedRequest
 ---@param caller? string names the caller in a history; by default its path
-function M.call_once(address, message, timeout_ms, sender, caller)
+---@param works? dozor.durable.Work[] see dozor.durable.IdentifiedRequest
+function M.call_once(address, message, timeout_ms, sender, caller, works)
   timeout_ms = timeout_or_default(timeout_ms, TIMEOUT_MS)
   local keep_ms = timeout_ms < 2 ^ 40 and math.ceil(timeout_ms) + M.ID_MARGIN_MS or UNLIMITED_ID_MS
 
@@ -325,6 +326,7 @@ function M.call_once(address, message, timeout_ms, sender, caller)
   last_number = last_number + 1
   local request = { slot = slot, number = last_number, keep_ms = keep_ms, message = message }
   if sender then request.sender = sender end
+  if works then request.works = works end
   caller = caller or core.own_path()
   if caller then request.caller = caller end
 

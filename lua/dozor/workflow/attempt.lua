@@ -23,7 +23,9 @@ local MISUSES = util.set_of { "bad_argument", "bad_message", "unhandled_call" }
 ---@field name string of the step
 ---@field command dozor.workflow.Command
 ---@field workflow string its path
+---@field key string the same in each attempt
 ---@field pid dozor.Pid
+---@field works? dozor.durable.Work[] see durable/repeats.lua
 ---@field outcome? dozor.workflow.Outcome
 ---@field bug? table the attempt has used `flow`
 
@@ -184,7 +186,7 @@ end
 ---@param key string
 ---@return dozor.workflow.Attempt
 function M.start(command, task, key)
-  local attempt = { name = command.name, command = command, workflow = core.own_path() }
+  local attempt = { name = command.name, command = command, workflow = core.own_path(), key = key }
 
   local function body()
     process.receive()

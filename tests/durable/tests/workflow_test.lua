@@ -640,7 +640,9 @@ end)
 
 for text, run in pairs {
   ["the step 'add' has an invalid argument"] = function(flow) flow.try(function() flow.ref("desks", "a"):add "one" end) end,
-  ["the step 'a' enqueues a message in each attempt"] = function(flow) flow.step("a", function() dozor.queue("desks", "a"):add(1) end) end,
+  ["the step 'a' enqueues a message in each attempt"] = function(flow)
+    flow.step("a", function() dozor.queue("desks", "a"):add(1) end, { max_attempts = 1 })
+  end,
   ["use flow.fail in run"] = function() return dozor.reject { code = "declined" } end,
   ["final = true } in a step"] = function(flow) flow.step("a", function() return dozor.reject "declined" end, { max_attempts = 1 }) end,
 } do

@@ -239,6 +239,7 @@ dz_sim_test(failover_mutant_auto_id_no_age_check ENVIRONMENT MISTAKE=auto_id_no_
   PASS_REGULAR_EXPRESSION "FAIL a repeat checks its age"
   COMMAND dozor-mutant-17 test ${PROJECT_SOURCE_DIR}/tests/durable/tests/reference_test.lua)
 dz_swarm_mutant(auto_id_overtaken "${twice}|a refused call is applied" none reference)
+dz_swarm_mutant(marks_ignored "${twice}" ${losses} repeated_work)
 dz_swarm_mutant(deferred_no_join "${twice}" none long_poll)
 dz_swarm_mutant(deferred_id_unsaved "${twice}" ${losses} long_poll)
 dz_swarm_mutant(deferred_same_state "a job is not handed over once" ${losses} handover)

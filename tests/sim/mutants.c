@@ -255,6 +255,9 @@ static const struct replacement {
     /* A repeat is handled although its id may have expired. */
     {"auto_id_no_age_check", "dozor.durable.request_ids", "if may_have_expired(call, request) then",
      "if false then"},
+    /* Repeated work changes another entity again. */
+    {"marks_ignored", "dozor.durable.marks", "if saved and saved.nonce ~= mark.work.nonce then",
+     "if false then"},
     /* A first attempt is delayed, and is handled after its repeat. */
     {"auto_id_overtaken", "dozor.routing.address",
      "local ok, reply = pcall(call_address, address, request, timeout_ms, true, true)",

@@ -106,12 +106,18 @@ local function check_errands()
   end)
 end
 
+local function check_payments()
+  local states = saved_states "payers"
+  each_note("paid", function(name) expect(states["payers/account " .. name], "a change is lost", "the debit of " .. name) end)
+end
+
 --- The checks that wake no child come first.
 local function check_cluster()
   for _, key in ipairs(specs.always_on) do check_running(key) end
   each_note("on", check_running)
   check_messages()
   if mix.reference then orders.check() end
+  if mix.repeated_work then check_payments() end
   if mix.workflow then check_errands() end
   if mix.max_children then wake_rooms() end
   each_note("alarm", function(alarm) expect(remembered()["rang " .. alarm], "an alarm is lost", alarm) end)
@@ -148,6 +154,7 @@ dozor.sim.note("features: " .. table.concat(mix.names, ","))
 test.expect_crash "a planned crash"
 if mix.returned_state then test.expect_crash "can only be changed in place" end
 if mix.deferred_reply then test.expect_crash "its timer from dozor.send_after" end -- once the caller has given up; see witness.terminate
+if mix.repeated_work then test.expect_crash "would change it again" end
 if mix.old_code then test.expect_crash "handle_info" end
 if mix.max_children then test.expect_crash "the step 'add' of the workflow" end
 

@@ -479,6 +479,7 @@ function M.start()
   for i = 1, mix.reference and 2 or 0 do spawn(be_customer, life .. ".c" .. i, "act") end
   if mix.long_poll then spawn(be_customer, life .. ".p", "poll") end
   if mix.handover then spawn(be_customer, life .. ".h", "hand_over") end
+  if mix.repeated_work then spawn(be_customer, life .. ".r", "pay") end
   if mix.checkpoints then spawn(be_player, life .. ".a") end
   if mix.expired_ids then spawn(orders.expire_ids) end
   spawn(be_operator)

@@ -17,7 +17,7 @@ local FEATURES = {
   "spread_tree", "rival_supervisors",
   "new_child", "changed_strategy", "old_code",
   "enqueue", "failing_message", "message_backlog", "outside_message", "deadline", "forget", "workflow",
-  "reference", "long_poll", "refused_message", "expired_ids", "handover",
+  "reference", "long_poll", "refused_message", "expired_ids", "handover", "repeated_work",
   "short_job", "stopped_supervisor", "checkpoints",
 }
 local PERCENT = 35 -- the percentage of seeds that enable a given feature
@@ -51,6 +51,7 @@ for _, name in ipairs(FEATURES) do
   M[name] = allowed[name] and hash(name) % 100 < PERCENT
 end
 if M.small_mailbox then M.deferred_reply = false end -- a full mailbox would drop the timer that sends the reply
+if M.expired_ids then M.repeated_work = false end -- a mark would expire with its id
 M.reference = M.reference or M.long_poll or M.refused_message or M.expired_ids
 for _, name in ipairs(FEATURES) do
   if M[name] then table.insert(M.names, name) end

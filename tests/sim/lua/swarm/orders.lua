@@ -1,4 +1,4 @@
---- The clients of swarm.lua that use references. They order from the entities of behaviors/vault.lua and hatch.lua.
+--- The clients of swarm.lua that use references. They order from the entities of behaviors/vault.lua, hatch.lua and payer.lua.
 
 local dozor = require "dozor"
 local mix = require "swarm.mix"
@@ -103,6 +103,17 @@ function M.hand_over(client)
   if left and (taken ~= "first" or table.concat(left, " ") ~= "second") then
     verdict.fail("a job is not handed over once", "hatches/%s has handed over the %s, and has {%s} left", id, taken, table.concat(left, ", "))
   end
+end
+
+--- Begins one payment, as a call, a forwarded call, an alarm or a durable message.
+function M.pay(client)
+  local name, operation = client.next_name(), ({ "pay", "forward", "pay_later", "enqueue" })[random(4)]
+  if operation == "enqueue" then
+    pcall(function() dozor.queue("payers", name):forward(name) end)
+  elseif call_entity("payers", client, name, operation, name) then
+    remember("paid " .. name, true)
+  end
+  dozor.sleep(random(500))
 end
 
 --- Makes every automatic request id expire at once, and deletes those ids. A repeat must then never be handled.

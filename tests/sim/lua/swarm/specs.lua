@@ -126,6 +126,9 @@ function M.start()
     local idle_timeout_ms = mix.choose("vault", { 50, 1000, 60000 })
     S.start_shared { name = "vaults", child_template = { behavior = "vault" }, idle_timeout_ms = idle_timeout_ms, restart_intensity = TOLERANT }
   end
+  if mix.repeated_work then
+    S.start_shared { name = "payers", child_template = { behavior = "payer" }, idle_timeout_ms = 1000, restart_intensity = TOLERANT }
+  end
   if mix.handover then
     S.start_shared { name = "hatches", child_template = { behavior = "hatch" }, idle_timeout_ms = 1000, restart_intensity = TOLERANT }
   end

@@ -50,6 +50,8 @@ query_sql() { # query_sql ENGINE PREFIX
   "$dozor" run --store memory /dev/stdin <<LUA
 local where = { { field = { "status" }, operator = "=", values = { "held" } } }
 local query = { supervisor = "boxes", where = where, order_by = { "cents" }, limit = 10 }
-print(require("dozor.store.common.query_sql").select(require("dozor.store.$1.sql").DIALECT, "$2", query))
+local dialect = require("dozor.store.$1.sql").DIALECT
+if "$1" == "sqlite" then dialect.build = select(2, require("dozor.store.sqlite.library").load()) end
+print(require("dozor.store.common.query_sql").select(dialect, "$2", query))
 LUA
 }

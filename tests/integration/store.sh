@@ -298,6 +298,14 @@ no_password_is_printed() {
   run 0 "$dozor" run --store "$work/12:30/node@a" "$work/count.lua" 1
 }
 
+an_old_library_ends_the_host_with_both_versions() {
+  [ ! -e "${dozor%/*}/../lib/dozor/libsqlite3.so.0" ] || return 0 # the release archive uses only its own library
+  mkdir "$work/old"
+  run 0 cc -shared -fPIC -o "$work/old/libsqlite3.so.0" -x c <(echo 'int sqlite3_libversion_number(void) { return 3034001; }')
+  LD_LIBRARY_PATH="$work/old" count 1 unopened 1
+  expect err "the SQLite library has version 3.34.1, but dozor needs 3.35 or later"
+}
+
 run_tests \
   the_buffers_of_the_agent_are_not_collected \
   shared_file_leases_end_with_their_hosts \
@@ -314,5 +322,6 @@ run_tests \
   a_host_with_a_new_name_does_not_silently_start_from_zero \
   a_store_of_an_unknown_format_is_refused \
   the_view_is_read_only_json_and_finds_a_supervisor_by_index \
+  an_old_library_ends_the_host_with_both_versions \
   only_its_host_can_stop_an_agent \
   no_password_is_printed

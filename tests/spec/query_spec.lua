@@ -182,6 +182,56 @@ for _, name in ipairs { "unindexed", "indexed" } do
   end, 300000)
 end
 
+--- SQLite 3.40.1 rounds each of these differently in SQL and in JSON.
+local HARD_NUMBERS = { -23.680396, -1.952681, 1.848024, 7.545404, 46.407667, 1790152990.305776, 1796912145.401106 }
+
+--- Returns a coordinate, a time in microseconds, a large integer, or a double with any exponent.
+local function random_double()
+  local signed = 2 * math.random() - 1
+  return pick {
+    math.floor(signed * 180e6) / 1e6,
+    math.floor((1.7 + math.random()) * 1e15) / 1e6,
+    math.floor(signed * 2 ^ math.random(40, 70)),
+    math.ldexp(signed, math.random(-1074, 1023)),
+  }
+end
+
+for _, name in ipairs { "unindexed", "indexed" } do
+  it("= finds each saved double, and pages list each record once: " .. name, function()
+    math.randomseed(test_seed(2))
+    local numbers = { unpack(HARD_NUMBERS) }
+    for i = #numbers + 1, 100 do numbers[i] = random_double() end
+
+    with(name, name, function(put)
+      if name == "indexed" then wait_for_indexes() end
+      local saved = {}
+      for i, number in ipairs(numbers) do
+        for _, id in ipairs { "x" .. i, "y" .. i } do -- a page ends between two records with the same number
+          put(id, { a = number, b = "double" })
+          table.insert(saved, id)
+        end
+      end
+      table.sort(saved)
+
+      for i, number in ipairs(numbers) do
+        local found = table.concat(ids_of(dozor.query(name, { where = { { "a", "=", number }, { "b", "=", "double" } } })), " ")
+        truthy(found:find("x" .. i .. "%f[%D].*y" .. i .. "%f[%D]"), ("the records of %.17g in '%s'"):format(number, found))
+      end
+
+      for _, descending in ipairs { false, true } do
+        local options, listed = { where = { { "b", "=", "double" } }, order_by = "a", descending = descending, limit = 1 }, {}
+        repeat
+          local rows, cursor = dozor.query(name, options)
+          table.insert(listed, rows[1].id)
+          options.after = cursor
+        until not cursor or #listed > #saved
+        table.sort(listed)
+        equal(listed, saved)
+      end
+    end)
+  end, 300000)
+end
+
 -- --------------------------------------------------------------------------------------------------------------------- cases --
 
 it("a query sees each acknowledged change, wakes nobody, and omits blank and forgotten records", function()

@@ -12,12 +12,13 @@ local M = {}
 
 ---@class dozor.store.Dialect
 ---@field columns fun(field: string[]): string, string the two expressions of a field
----@field position fun(value: any): string, string their values for a scalar or nil, as literals
+---@field position fun(value: any): string, string their values for a scalar or nil, as constants
 ---@field bytes fun(hex: string): string a literal
 ---@field has_no_slash fun(from: integer): string true if the key has no "/" from that byte on
 ---@field key string the key in the condition of a partial index
 ---@field create_index string
 ---@field seeks_by_row boolean an index scan can begin at a comparison of several expressions
+---@field build? string names the database library, if an index is valid only for the one that has made it
 
 --- Replaces each $NAME in a statement with its fragment, and "dozor_" with the prefix of the tables.
 ---@param text string
@@ -101,10 +102,17 @@ local function key_range(dialect, key, supervisor)
   return ("%s > %s AND %s < %s"):format(key, first, key, last)
 end
 
+--- No header equals the name of a build, but the name keeps the planner from using another build's index. A
+--- plain comparison would not: SQLite infers `header IS NOT NULL` from it, which is dozor 1.1's condition.
+local function has_state(dialect)
+  if not dialect.build then return "header IS NOT NULL" end
+  return ("nullif(header, '%s') IS NOT NULL"):format(dialect.build)
+end
+
 --- The condition of a supervisor's indexes, which every query repeats.
 local function children_of(dialect, supervisor)
   local range = key_range(dialect, dialect.key, supervisor)
-  return ("%s AND %s AND header IS NOT NULL"):format(range, dialect.has_no_slash(#supervisor + 2))
+  return ("%s AND %s AND %s"):format(range, dialect.has_no_slash(#supervisor + 2), has_state(dialect))
 end
 
 --- One term for each type, so that an index can be used when all values have the same type.
@@ -260,7 +268,7 @@ function M.create_index(dialect, prefix, index)
 
   return ("%s IF NOT EXISTS %s ON %s_record (%s, key) WHERE %s"):format(
     dialect.create_index,
-    M.index_name(prefix, index),
+    M.index_name(prefix, index) .. (dialect.build and "_" .. dialect.build or ""),
     prefix,
     table.concat(columns, ", "),
     children_of(dialect, index.supervisor)

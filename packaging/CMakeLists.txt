@@ -53,6 +53,9 @@ set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS_POLICY ">=")
 set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_SOURCE_DIR}/triggers)
 set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
 # These are loaded on first use, so shlibdeps does not see them. Debian 13 renamed libcurl4.
-set(CPACK_DEBIAN_PACKAGE_DEPENDS "libsqlite3-0, libcurl4t64 | libcurl4 (>= 7.68), ca-certificates, tzdata")
+# It also moved zones such as US/Eastern, which saved alarms may name, to tzdata-legacy. Debian 12 has no such package, so the
+# alternative holds there, until an upgrade of the system installs it.
+set(CPACK_DEBIAN_PACKAGE_DEPENDS
+  "libsqlite3-0 (>= 3.35), libcurl4t64 | libcurl4 (>= 7.68), ca-certificates, tzdata, tzdata-legacy | base-files (<< 13)")
 set(CPACK_DEBIAN_PACKAGE_RECOMMENDS "libpq5, lua-socket, lua-sec")
 include(CPack)

@@ -147,6 +147,7 @@ describe("a time zone", function()
     } do
       equal({ name, raises("bad_argument", cron.parse, "* * * * *", name).argument }, { name, "zone" })
     end
+    contains(raises("bad_argument", zones.get, "zone", "US/Nowhere").message, "tzdata-legacy")
     equal(zones.offset_at(zones.get("zone", "Etc/GMT+5"), 0), -5 * 3600)
     equal(zones.offset_at(zones.get("zone", "America/Argentina/Buenos_Aires"), ms_of "2020-01-01 00:00" / 1000), -3 * 3600)
   end)

@@ -226,7 +226,8 @@ function M.get(argument, name)
   local directories = list_directories()
   local data, path = find_file(directories, name)
   if not data then
-    local expected = 'a time zone in %s (from the package tzdata; see TZDIR), such as "Europe/Prague"'
+    local expected = "a time zone in %s (from the package tzdata, or tzdata-legacy for an old name; "
+      .. 'see TZDIR), such as "Europe/Prague"'
     check.fail(argument, expected:format(directories[1]), name)
   end
 

@@ -13,7 +13,7 @@ curl            a559b829ff852b2ee1ac0e448b5d9c18e0f94875bc820d037609d4d807ac6f57
 lua-compat53    1632e3e64c20f916160f0aad656e7e1b45d1f87b55e97f0a927a9cc315f6027f l/lua-compat53/lua-compat53_0.7-2.dsc
 lua-luv         af61df39c3ba73ae6d00e832761245c46e78bc9edfe0196b7788cb04c6e3b7e4 l/lua-luv/lua-luv_1.48.0-2-3.dsc
 postgresql      e406fdcde8e58a616e65b84237ca1f1d92605ad4c3fc5a5264815439b8fc1611 p/postgresql-17/postgresql-17_17.12-0+deb13u1.dsc
-sqlite3         46e1eec171e11108fc436e45309b635b601029726b6ffd3bf435bb474e511638 s/sqlite3/sqlite3_3.46.1-7+deb13u2.dsc
+sqlite3         777dcd95dd918525202b89b02f9f1f1e3e1d80e2d39cdec2841b38268069c21d s/sqlite3/sqlite3_3.53.4-2.dsc
 llhttp-amd64    c018069b22f5d53ac630bdc360d6c8bc7df78626cfb22276cbfb280aa64ac4b6 n/node-undici/libllhttp-dev_9.2.1~7.3.0+dfsg1+~cs24.12.11-1_amd64.deb
 llhttp-arm64    7415055a32bf90e71b63782876792a7ac10c0163b14625d2e735ed151d970361 n/node-undici/libllhttp-dev_9.2.1~7.3.0+dfsg1+~cs24.12.11-1_arm64.deb
 "

@@ -22,6 +22,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/signal_stack.h"
+#include "net/http_coding.h"
 
 #define LIBRARY        "libcurl.so.4"
 #define TOO_LARGE      100          /* libcurl 8.6 and later: the error code for oversized headers */
@@ -81,6 +82,7 @@ struct libcurl {
     /* Functions of the OpenSSL that libcurl uses. They are NULL if libcurl uses another TLS library. */
     int (*ssl_pending)(const void *ssl);
     int (*ssl_load_verify_locations)(void *ssl_ctx, const char *file, const char *directory);
+    struct http_codecs codecs;
 };
 
 struct http_client {
@@ -122,6 +124,7 @@ struct http_transfer {
     enum stage stage;
     size_t head_bytes;
     unsigned codings; /* layers of compression that the headers have announced */
+    struct http_decoder decoder;
     struct http_result result;
     char message[CURL_ERROR_SIZE];
     char curl_message[CURL_ERROR_SIZE];
@@ -188,37 +191,40 @@ bool http_address_is_public(const char *address)
         }                                                                                                    \
     } while (0)
 
-static size_t append_received(struct http_transfer *t, struct buf *into, const char *data, size_t len)
-{
-    if (buf_append(into, data, len))
-        FAIL(t, ERR_NOMEM, "out of memory");
-    return t->result.error ? CURL_WRITEFUNC_ERROR : len;
-}
-
 static bool equals_ignoring_case(const char *s, size_t len, const char *word)
 {
     return len == strlen(word) && ascii_casecmp(s, word, len) == 0;
 }
 
-/* Returns the number of decompressors that libcurl will add for this header line. */
-static unsigned count_codings(const char *line, size_t len)
+/* Nested compression is rejected. With one layer, the work is bounded by the bytes received and by
+ * max_body_bytes. With two, the outer layer can produce gigabytes that the inner layer decodes to nothing. */
+static void add_coding(struct http_transfer *t, const char *name, size_t len, bool is_transfer)
+{
+    if (len == 0 || equals_ignoring_case(name, len, "chunked") || equals_ignoring_case(name, len, "identity"))
+        return;
+
+    t->decoder.coding = http_codecs_find(&t->client->curl.codecs, name, len);
+    if (++t->codings > 1)
+        FAIL(t, ERR_CONNECT, "the response is compressed more than once");
+    else if (is_transfer && t->decoder.coding == CODING_NONE)
+        FAIL(t, ERR_CONNECT, "the response has an unknown Transfer-Encoding");
+}
+
+/* Notes the codings that a header line lists, if any. */
+static void read_codings(struct http_transfer *t, const char *line, size_t len)
 {
     const char *colon = memchr(line, ':', len), *end = line + len;
     size_t name_len = colon ? (size_t)(colon - line) : 0;
-    unsigned count = 0;
-    if (!equals_ignoring_case(line, name_len, "content-encoding") &&
-        !equals_ignoring_case(line, name_len, "transfer-encoding"))
-        return 0;
+    bool is_transfer = equals_ignoring_case(line, name_len, "transfer-encoding");
+    if (!is_transfer && !equals_ignoring_case(line, name_len, "content-encoding"))
+        return;
 
     for (const char *at = colon + 1; at < end; at++) {
         const char *word = at;
         while (at < end && *at != ',' && (unsigned char)*at > ' ')
             at++;
-        size_t n = (size_t)(at - word);
-        count +=
-            n > 0 && !equals_ignoring_case(word, n, "chunked") && !equals_ignoring_case(word, n, "identity");
+        add_coding(t, word, (size_t)(at - word), is_transfer);
     }
-    return count;
 }
 
 /* Handles the empty line that ends a block of headers. */
@@ -226,15 +232,16 @@ static void end_head(struct http_transfer *t)
 {
     long status = 0;
     t->client->curl.easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
-    if (status >= 200 || status == 101)
+    if (status >= 200 || status == 101) {
         t->stage = STAGE_BODY;
-    else
-        buf_clear(&t->result.head); /* an interim response */
+        t->result.is_undecoded = t->codings > 0 && t->decoder.coding == CODING_NONE;
+    } else { /* an interim response */
+        buf_clear(&t->result.head);
+        t->codings = 0;
+        t->decoder.coding = CODING_NONE;
+    }
 }
 
-/* Nested compression is rejected. With one layer, the work is bounded by the bytes received and by
- * max_body_bytes. With two, the outer layer can produce gigabytes that the inner layer decodes to nothing,
- * all within one libcurl call. */
 static size_t on_header(char *line, size_t size, size_t len, void *ctx)
 {
     struct http_transfer *t = ctx;
@@ -244,27 +251,39 @@ static size_t on_header(char *line, size_t size, size_t len, void *ctx)
     if (t->head_bytes > MAX_HEAD_BYTES)
         FAIL(t, ERR_TOOLARGE, "the response headers exceed %u bytes", MAX_HEAD_BYTES);
 
-    t->codings += count_codings(line, len);
-    if (t->codings > 1)
-        FAIL(t, ERR_CONNECT, "the response is compressed more than once");
-
     if (t->stage == STAGE_BODY) /* trailers are dropped: RFC 9110, section 6.5.1 */
         return t->result.error ? CURL_WRITEFUNC_ERROR : len;
-    size_t taken = append_received(t, &t->result.head, line, len);
+
+    read_codings(t, line, len);
+    if (buf_append(&t->result.head, line, len))
+        FAIL(t, ERR_NOMEM, "out of memory");
     if (len > 0 && (line[0] == '\r' || line[0] == '\n'))
         end_head(t);
-    return taken;
+    return t->result.error ? CURL_WRITEFUNC_ERROR : len;
 }
 
 static size_t on_body(char *data, size_t size, size_t len, void *ctx)
 {
     struct http_transfer *t = ctx;
+    struct buf *body = &t->result.body;
+    size_t max_bytes = t->request.max_body_bytes;
     (void)size;
-    if (len <= t->request.max_body_bytes - t->result.body.len)
-        return append_received(t, &t->result.body, data, len);
 
-    FAIL(t, ERR_TOOLARGE, "the response body exceeds max_body_bytes (%zu)", t->request.max_body_bytes);
-    return CURL_WRITEFUNC_ERROR;
+    int err;
+    if (t->decoder.coding == CODING_NONE) {
+        err = len <= max_bytes - body->len ? buf_append(body, data, len) : ERR_TOOLARGE;
+    } else {
+        struct http_window in = {.data = (uint8_t *)data, .size = len};
+        err = http_decoder_write(&t->decoder, &t->client->curl.codecs, in, body, max_bytes);
+    }
+
+    if (err == ERR_TOOLARGE)
+        FAIL(t, ERR_TOOLARGE, "the response body exceeds max_body_bytes (%zu)", max_bytes);
+    else if (err == ERR_FORMAT)
+        FAIL(t, ERR_CONNECT, "the compressed response body is damaged");
+    else if (err)
+        FAIL(t, ERR_NOMEM, "out of memory");
+    return t->result.error ? CURL_WRITEFUNC_ERROR : len;
 }
 
 static bool may_reach(struct http_transfer *t, const char *address)
@@ -496,8 +515,8 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
 
     SET(PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
     SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1); /* cancelling a request then closes its connection */
-    /* The empty string offers every encoding that libcurl can decode. */
-    SET(ACCEPT_ENCODING, "");
+    SET(ACCEPT_ENCODING, curl->codecs.accepted);
+    SET(HTTP_CONTENT_DECODING, 0L); /* see http_coding.h */
     SET(TCP_KEEPALIVE, 1L);
     SET(SUPPRESS_CONNECT_HEADERS, 1L); /* hide a proxy's response to CONNECT */
 
@@ -581,6 +600,7 @@ static void stop(struct http_client *c, struct http_transfer *t)
     c->curl.easy_cleanup(t->easy);
     c->curl.slist_free_all(t->headers);
     t->easy = NULL;
+    http_decoder_fini(&t->decoder, &c->curl.codecs);
 
     if (--c->running == 0)
         c->idle_ms = now_ms() + IDLE_MS;
@@ -632,9 +652,14 @@ static void end_idle(int fd)
 static void finish(struct http_client *c, struct http_transfer *t, CURLcode err)
 {
     const char *location = NULL;
-    if (err) {
+    if (err)
         describe_failure(&c->curl, t, err);
-    } else {
+    else if (t->stage != STAGE_BODY) /* libcurl accepts any response that has a status line */
+        FAIL(t, ERR_CONNECT, "the connection closed before the end of the response's headers");
+    else if (t->decoder.is_mid_stream)
+        FAIL(t, ERR_CONNECT, "the compressed response body is incomplete");
+
+    if (!err) { /* libcurl keeps the connection, even after those two failures */
         c->curl.easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &t->result.status);
         c->curl.easy_getinfo(t->easy, CURLINFO_REDIRECT_URL, &location);
         watch_idle(c, t);
@@ -726,6 +751,7 @@ static void load(struct http_client *c)
     if (info->ssl_version && strncmp(info->ssl_version, "OpenSSL/", 8) == 0)
         *(void **)&c->curl.ssl_load_verify_locations = dlsym(library, "SSL_CTX_load_verify_locations");
     *(void **)&c->curl.ssl_pending = dlsym(library, "SSL_pending");
+    http_codecs_load(&c->curl.codecs, library);
 }
 
 static void start(struct http_client *c, struct http_transfer *t)

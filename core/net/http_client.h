@@ -37,7 +37,8 @@ struct http_result {
     long status;
     struct buf head; /* the status line and the header lines as they were received, without trailers */
     struct buf body;
-    char *location; /* the absolute URL that a redirect points to, or NULL */
+    bool is_undecoded; /* the body is as it was sent, because its Content-Encoding is unknown */
+    char *location;    /* the absolute URL that a redirect points to, or NULL */
 };
 
 int http_client_new(struct http_client **out);

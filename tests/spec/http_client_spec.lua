@@ -44,6 +44,40 @@ local function gzipped(source, times)
   return bytes
 end
 
+--- Starts a server that closes each connection after its response.
+local function closing(text)
+  return server(function(connection)
+    connection:write(text, function() connection:close() end)
+  end)
+end
+
+local function from_hex(hex)
+  return (hex:gsub("..", function(byte) return string.char(tonumber(byte, 16)) end))
+end
+
+--- TEXT in each coding. It is longer than the decoder's buffer.
+local TEXT = ("ab"):rep(20000)
+local DEFLATED = from_hex(
+  "78daedc2310d00000002a0acda3f848f3118a40100000000000000000000000000000000000000000000000000"
+    .. "000000000000000000000000006e3d8885d6"
+)
+local CODED = {
+  { "gzip", gzipped "yes ab | head -n 20000 | tr -d '\\n'" },
+  { "deflate", DEFLATED },
+  { "deflate", DEFLATED:sub(3, -5) }, -- without zlib's header and checksum
+  { "br", from_hex "1b3f9cf8a5c2c4e2b230007f1240" },
+  { "zstd", from_hex "28b52ffd045855000010616201003b9c7487052aecb409" },
+}
+
+--- Calls `test(headers, body)` for each coding that the client offers, which depends on its libcurl.
+local function each_coding(test)
+  local offered = request(url_of((mirror()))).body:match "Accept%-Encoding: ([^\r]*)"
+  contains(offered, "deflate, gzip")
+  for _, coded in ipairs(CODED) do
+    if offered:find(coded[1]) then test(("Content-Encoding: %s\r\n"):format(coded[1]), coded[2]) end
+  end
+end
+
 it("a host does not load the HTTP client until it is used", function()
   local maps = assert(io.open "/proc/self/maps")
   local libraries = maps:read "*a"
@@ -108,6 +142,39 @@ describe("a request", function()
     equal(request(url).headers, { ["content-length"] = "1200", ["x-folded"] = "a b" })
     url = url_of((answering "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n"))
     equal(request(url).headers, { ["content-length"] = "2" })
+  end)
+
+  it("decodes each coding that it offers, also if the body arrives byte by byte", function()
+    each_coding(function(headers, body)
+      truthy(request(url_of((answering(response_text(200, headers, body))))).body == TEXT, headers)
+      local chunks = body:gsub(".", "1\r\n%0\r\n") .. "0\r\n\r\n"
+      local port = answering("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n" .. headers .. "\r\n" .. chunks)
+      truthy(request(url_of(port)).body == TEXT, headers)
+      equal(request(url_of((answering(response_text(200, headers, ""))))).body, "")
+    end)
+  end)
+
+  it("decodes all members of a gzip body, and a raw deflate stream that has a checksum", function()
+    local members = response_text(200, "Content-Encoding: X-GZIP\r\n", gzipped "printf a" .. gzipped "printf b")
+    equal(request(url_of((answering(members)))).body, "ab")
+    local headless = response_text(200, "Content-Encoding: deflate\r\n", DEFLATED:sub(3))
+    truthy(request(url_of((answering(headless)))).body == TEXT, "the decoded text")
+  end)
+
+  it("returns a body with an unknown coding as it was sent, after one request", function()
+    for _, method in ipairs { "GET", "POST" } do
+      local seen = 0
+      local port = server(function(connection)
+        seen = seen + 1
+        connection:write(response_text(200, "Content-Encoding: aws-chunked\r\n", "hi"))
+      end)
+      local response = request { method = method, url = url_of(port) }
+      equal({ seen, response.body, response.headers["content-encoding"] }, { 1, "hi", "aws-chunked" })
+    end
+  end)
+
+  it("accepts a body that ends with the connection", function()
+    equal(request(url_of((closing "HTTP/1.0 200 OK\n\nhi"))).body, "hi")
   end)
 
   it("ignores trailers", function()
@@ -360,6 +427,26 @@ describe("a bad peer gives an error and leaks no descriptor", function()
     fails("connect_failed", port)
   end)
 
+  it("truncated headers", function()
+    for _, text in ipairs { OK, OK .. "X-A: 1\r\n", OK .. "X-A", "HTTP/1.1 100 Continue\r\n\r\n" .. OK } do
+      contains(raises("connect_failed", request, url_of((closing(text)))).message, "headers")
+    end
+  end)
+
+  it("a compressed body that is cut short, or damaged", function()
+    each_coding(function(headers, body)
+      for _, bad in ipairs { body:sub(1, -2), body:sub(1, #body / 2), ("\255"):rep(20) } do
+        fails("connect_failed", (closing(response_text(200, headers .. "Connection: close\r\n", bad))))
+        fails("connect_failed", (closing(OK .. headers .. "\r\n" .. bad)))
+      end
+      fails("too_large", (closing(response_text(200, headers, body))), { max_body_bytes = #TEXT - 1 })
+    end)
+  end)
+
+  it("an unknown transfer coding", function()
+    fails("connect_failed", (closing(OK .. "Transfer-Encoding: compress\r\n\r\nhi")))
+  end)
+
   it("an endless body", function() fails("too_large", (peers.endless(OK .. "\r\n", ("x"):rep(65536)))) end)
   it("endless headers", function() fails("too_large", (peers.endless(OK, ("a: b\r\n"):rep(5000)))) end)
   it("one endless header", function() fails("too_large", (peers.endless(OK, ("a"):rep(65536)))) end)
@@ -384,6 +471,7 @@ describe("a bad peer gives an error and leaks no descriptor", function()
     local body = gzipped("echo", 2)
     for _, headers in ipairs {
       "Content-Encoding: gzip,gzip\r\n",
+      "Content-Encoding: gzip, aws-chunked\r\n",
       "Content-Encoding: gzip\r\ncontent-encoding: GZIP\r\n",
       "Content-Encoding: gzip\r\nTransfer-Encoding: gzip\r\n",
     } do

@@ -426,7 +426,7 @@ static void push_bytes(lua_State *L, const struct buf *b)
     lua_pushlstring(L, b->len ? (const char *)b->data : "", b->len);
 }
 
-/* http_result(request) -> status, head, body, location; or nil, code, message */
+/* http_result(request) -> status, head, body, location, is_undecoded; or nil, code, message */
 static int http_result(lua_State *L)
 {
     const struct io_request *request = lua_touserdata(L, 1);
@@ -443,7 +443,8 @@ static int http_result(lua_State *L)
     push_bytes(L, &result->head);
     push_bytes(L, &result->body);
     lua_pushstring(L, result->location);
-    return 4;
+    lua_pushboolean(L, result->is_undecoded);
+    return 5;
 }
 
 /* --- exit hooks --- */

@@ -179,12 +179,12 @@ local function parse_head(head)
 end
 M.parse_head = parse_head
 
---- The headers of a response whose body libcurl has already dechunked and decompressed.
-local function decoded_headers(request, status, head, body)
+--- The headers of a response whose body is already dechunked and, unless `is_undecoded`, decompressed.
+local function decoded_headers(request, status, head, body, is_undecoded)
   local headers = parse_head(head)
   if request.method == "HEAD" or NO_CONTENT[status] then return headers end
 
-  headers["content-encoding"] = nil
+  if not is_undecoded then headers["content-encoding"] = nil end
   headers["transfer-encoding"] = nil
   headers["content-length"] = tostring(#body)
   return headers
@@ -223,7 +223,7 @@ local function header_lines(headers)
 end
 
 local function transfer(request, deadline)
-  local outcome, status, head, body, location = io.run(
+  local outcome, status, head, body, location, is_undecoded = io.run(
     core.http_start,
     core.http_result,
     math.max(0, deadline - core.now()),
@@ -243,7 +243,7 @@ local function transfer(request, deadline)
     local why = "cannot wait for a response inside table.sort, string.gsub, a finaliser or a callback"
     fail(request, outcome, why)
   end
-  return status, head, body, location
+  return status, head, body, location, is_undecoded
 end
 
 --- Encodes spaces and non-ASCII bytes after the host, as browsers do. libcurl encodes only relative URLs.
@@ -290,7 +290,7 @@ end
 local function send(request)
   local deadline = core.now() + request.timeout_ms
   for redirects = 0, request.max_redirects do
-    local status, head, body, location = transfer(request, deadline)
+    local status, head, body, location, is_undecoded = transfer(request, deadline)
     if not status then
       local code, message = head, body
       -- The URL came from the server.
@@ -299,7 +299,7 @@ local function send(request)
     end
 
     if not (location and REDIRECTS[status] and request.max_redirects > 0) then
-      return response_of(request, status, decoded_headers(request, status, head, body), body)
+      return response_of(request, status, decoded_headers(request, status, head, body, is_undecoded), body)
     end
     redirect(request, status, location)
   end

@@ -284,7 +284,7 @@ static bool allow_clients(SSL_CTX *ctx, bool needs_certificate)
     return SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION) == 1 &&
            SSL_CTX_set_ciphersuites(ctx, OSSL_default_ciphersuites()) == 1 &&
            SSL_CTX_set_cipher_list(ctx, "ECDHE+AESGCM:ECDHE+CHACHA20") == 1 &&
-           SSL_CTX_set1_groups_list(ctx, "X25519:P-256:P-384") == 1;
+           SSL_CTX_set1_groups_list(ctx, "X25519:P-256:P-384:P-521") == 1;
 }
 
 /* --- a custom BIO, which avoids the extra copy in each direction of OpenSSL's memory BIO --- */

@@ -457,6 +457,14 @@ static bool is_json(const struct http *h)
            (len > 5 && ascii_casecmp(type + len - 5, "+json", 5) == 0);
 }
 
+/* Some clients put their character set into this header. */
+static bool is_encoded(const struct http *h)
+{
+    const struct field *f = find(h, "content-encoding");
+    return f && f->value.len > 0 && !has_value(h, "content-encoding", "identity") &&
+           !has_value(h, "content-encoding", "utf-8");
+}
+
 static void build_refusal(struct build *b, int status, const char *why, struct parsed *out)
 {
     char line[sizeof out->why + 1];
@@ -474,8 +482,13 @@ static void build_message(struct build *b, const struct http *h, struct parsed *
     size_t len = chunked ? h->chunks.len : h->body.len, at, begin = b->buf->len;
     const char *why;
     bool json = len > 0 && !h->skips_json && is_json(h);
-    struct target target = split_target(text_of(h, h->target), h->target.len);
+    if (json && is_encoded(h)) {
+        build_refusal(b, HTTP_STATUS_UNSUPPORTED_MEDIA_TYPE, "a JSON body must not have a Content-Encoding",
+                      out);
+        return;
+    }
 
+    struct target target = split_target(text_of(h, h->target), h->target.len);
     build_map(b, 5u + json + target.is_escaped);
     build_kstring(b, "method", llhttp_method_name(h->parser.method));
     build_target(b, &target);
@@ -566,11 +579,10 @@ static void parse(struct http *h, const struct serve_options *o, const uint8_t *
         refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the request body exceeds max_message_bytes");
 }
 
-/* True if the header's comma-separated list contains the word. */
-static bool header_has_token(const struct http *h, const char *name, const char *word)
+/* True if the line's comma-separated list contains the word. */
+static bool has_token(const struct http *h, const struct field *f, const char *word)
 {
-    const struct field *f = find(h, name);
-    const char *s = f ? text_of(h, f->value) : NULL, *end = f ? s + f->value.len : NULL;
+    const char *s = text_of(h, f->value), *end = s + f->value.len;
     while (s < end) {
         const char *comma = memchr(s, ',', (size_t)(end - s));
         const char *stop = comma ? comma : end;
@@ -585,6 +597,15 @@ static bool header_has_token(const struct http *h, const char *name, const char 
             return true;
         s = comma ? comma + 1 : end;
     }
+    return false;
+}
+
+/* The lines of a repeated header form one list (RFC 9110, 5.3). */
+static bool header_has_token(const struct http *h, const char *name, const char *word)
+{
+    for (const struct field *f = h->fields; f < h->fields + h->count; f++)
+        if (is_named(h, f, name) && has_token(h, f, word))
+            return true;
     return false;
 }
 
@@ -678,8 +699,9 @@ bool http_read(struct http **request, const struct serve_options *o, bool skips_
     parse(h, o, data, len);
 
     if (!h->wrong && !h->complete) {
-        bool waits =
-            h->has_head && h->parsed == len && !h->sent_continue && has_value(h, "expect", "100-continue");
+        /* An HTTP/1.0 client would take the interim response for the final one (RFC 9110, 10.1.1). */
+        bool waits = h->has_head && h->parsed == len && !h->sent_continue && h->parser.http_minor > 0 &&
+                     has_value(h, "expect", "100-continue");
         h->sent_continue |= waits;
         out->interim = waits ? go_on : NULL;
         out->interim_len = sizeof go_on - 1;

@@ -17,7 +17,7 @@
 /* Facts from the behaviour's own headers that affect the rest of the response. */
 struct given {
     uint64_t length; /* the Content-Length, or NO_LENGTH */
-    bool has_type, is_events, is_encoded, closes;
+    bool has_type, is_events, is_encoded, closes, has_date, has_upgrade, has_websocket_version;
 };
 
 /* --- the behaviour's headers --- */
@@ -111,6 +111,9 @@ static int write_headers(struct buf *out, const struct reply *a, struct given *g
             given->is_events = begins_with(r, "text/event-stream");
         }
         given->is_encoded |= name_equals(&name, "content-encoding");
+        given->has_date |= name_equals(&name, "date");
+        given->has_upgrade |= name_equals(&name, "upgrade");
+        given->has_websocket_version |= name_equals(&name, "sec-websocket-version");
 
         if (name_equals(&name, "content-length") || name_equals(&name, "transfer-encoding") ||
             name_equals(&name, "connection")) {
@@ -157,6 +160,7 @@ static const char *reason_phrase(int64_t status)
         {201, "Created"},
         {202, "Accepted"},
         {204, "No Content"},
+        {205, "Reset Content"},
         {206, "Partial Content"},
         {301, "Moved Permanently"},
         {302, "Found"},
@@ -290,7 +294,19 @@ int response_end(struct body *body, bool complete, struct buf *out)
 
 static bool has_body(const struct reply *a)
 {
-    return a->status != 204 && a->status != 304;
+    return a->status != 204 && a->status != 205 && a->status != 304;
+}
+
+/* A 426 must name the protocol that it requires (RFC 9110, section 15.5.22). Unless the behaviour has named
+ * another, that is the one version of WebSocket (RFC 6455, section 4.4). */
+static int write_required_upgrade(struct buf *out, const struct given *given)
+{
+    int err = write_line(out, "Connection: ", "Upgrade");
+    if (err || given->has_upgrade)
+        return err;
+
+    err = write_line(out, "Upgrade: ", "websocket");
+    return err || given->has_websocket_version ? err : write_line(out, "Sec-WebSocket-Version: ", "13");
 }
 
 /* Writes the status line and all headers except those that frame the message. */
@@ -299,8 +315,11 @@ static int write_head(const struct reply *a, uint64_t now_s, struct buf *out, st
     const char *s;
     size_t len;
     int err = write_status(out, a->status);
-    err = err ? err : write_date(out, now_s);
     err = err ? err : write_headers(out, a, given);
+    if (!err && !given->has_date)
+        err = write_date(out, now_s);
+    if (!err && a->status == 426)
+        err = write_required_upgrade(out, given);
 
     if (err || given->has_type || !has_body(a) || (a->body_len == 0 && !a->stream))
         return err;
@@ -324,6 +343,8 @@ static int write_whole(const struct reply *a, const struct response_to *to, stru
     if (!err && has_body(a))
         err = write_length(out,
                            is_head && text.len == 0 && given.length != NO_LENGTH ? given.length : text.len);
+    if (!err && a->status == 205) /* without a length, a client would wait for a body */
+        err = write_length(out, 0);
     if (!err && (written->last || to->flags & PARSED_OLD))
         err = write_line(out, "Connection: ", written->last ? "close" : "keep-alive");
     err = err ? err : buf_append(out, "\r\n", 2);

@@ -337,6 +337,16 @@ local function decode_body(route, request)
   error(http_errors.invalid_input("the request body has " .. result.message))
 end
 
+--- Some clients put their character set into Content-Encoding.
+local IS_PLAIN = { [""] = true, identity = true, ["utf-8"] = true }
+
+--- The server decompresses nothing, so it cannot read JSON that has a Content-Encoding.
+local function is_encoded_json(request)
+  local coding = request.headers and request.headers["content-encoding"]
+  if not coding or IS_PLAIN[coding:lower()] then return false end
+  return (request.body or "") ~= "" and http_json.is_json(request.headers["content-type"])
+end
+
 --- Runs a route. `before` runs first, so that the body of an unauthenticated request is never decoded.
 local function run(route, before, request, state, from)
   local headers = request.headers
@@ -352,6 +362,10 @@ local function run(route, before, request, state, from)
   if route.admit then
     local status, body = route.admit(request)
     if status then return M.response { status = status, body = body } end
+  end
+
+  if is_encoded_json(request) then
+    return M.response { status = 415, body = "a JSON body must not have a Content-Encoding\n" }
   end
 
   decode_body(route, request)

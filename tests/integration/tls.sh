@@ -10,7 +10,7 @@ mkdir "$pki"
 
 # issue NAME ISSUER DAYS [EXTENSION]: creates NAME.pem and NAME.key. A certificate is its own issuer if the names are equal.
 issue() {
-  local signer=() key=(ec -pkeyopt ec_paramgen_curve:P-256)
+  local signer=() key=(ec -pkeyopt "ec_paramgen_curve:${CURVE:-P-256}")
   [ -z "${KEY_TYPE:-}" ] || key=("$KEY_TYPE")
   [ "$1" = "$2" ] || signer=(-CA "$pki/$2.pem" -CAkey "$pki/$2.key")
   openssl req -config /dev/null -x509 -newkey "${key[@]}" -noenc -subj "/CN=$1" -days "$3" "${signer[@]}" \
@@ -170,6 +170,9 @@ client_ca_admits_only_its_own_certificates() {
 
   digest="$(openssl x509 -in "$pki/meter-7.pem" -outform DER | sha256sum | cut -d' ' -f1)"
   [ "$(get --cert "$pki/meter-7.pem" --key "$pki/meter-7.key" "$url/")" = "TLSv1.3 meter-7 $digest" ] || fail "the handler's view"
+
+  CURVE=P-521 issue meter-8 devices 90
+  get --tls-max 1.2 --cert "$pki/meter-8.pem" --key "$pki/meter-8.key" "$url/" | grep -q "TLSv1.2 meter-8" || fail "P-521 is refused"
 }
 
 request_until_told() {

@@ -55,6 +55,10 @@ dozor.behaviors.register("spec_page", {
       return ("x"):rep(tonumber(request.params.count))
     end,
     ["GET /gone"] = function() return response { status = 204 } end,
+    ["GET /reset"] = function() return response { status = 205, body = "unsent" } end,
+    ["GET /dated"] = function() return response { headers = { Date = "Sun, 06 Nov 1994 08:49:37 GMT" } } end,
+    ["GET /plain"] = function() return response { status = 426, headers = { upgrade = "TLS/1.3" } } end,
+    ["GET /chat"] = { protocols = { "chat" }, handler = error },
     ["GET /last"] = function() return response { headers = { connection = "close" }, body = { 1 } } end,
     ["GET /clash"] = function() return { "a", ["1"] = "b" } end,
     ["GET /null"] = function() return dozor.json.null end,
@@ -321,6 +325,35 @@ describe("http_server", function()
     server = dozor.spawn("http_server", { { port = 0, behavior = "spec_plain" } })
     c = client.connect(http_server.port(server))
     equal({ (post(c, "/", "[1")), post(c, "/", "[ 1 ]") }, { 400, 200, "[1]" })
+    stop(server)
+  end)
+
+  it("refuses JSON that has a Content-Encoding, and passes any other such body on", function()
+    dozor.behaviors.register("spec_any", { init = function() return {} end, handle_call = function() return "ok" end })
+    for _, behavior in ipairs { "spec_page", "spec_any" } do
+      local server = dozor.spawn("http_server", { { port = 0, behavior = behavior } })
+      local c = client.connect(http_server.port(server))
+      local function post(type, coding)
+        local text = "POST /echo HTTP/1.1\r\nHost: spec\r\nContent-Type: %s\r\nContent-Encoding: %s\r\nContent-Length: 1\r\n\r\n1"
+        return (receive(c:send(text:format(type, coding))))
+      end
+      equal({ post("application/json", "gzip"), post("application/json", "Identity"), post("text/csv", "gzip") }, { 415, 200, 200 })
+      equal(post("application/json", "UTF-8"), 200)
+      stop(server)
+    end
+  end)
+
+  it("sends one Date line, no body with a 205, and the required protocol with a 426", function()
+    local server, port = start()
+    local c = client.connect(port)
+    equal(select(2, get(c, "/dated")).date, "Sun, 06 Nov 1994 08:49:37 GMT")
+    local status, headers = get(c, "/reset")
+    equal({ status, headers["content-length"], select(3, get(c, "/")) }, { 205, "0", "page 1" })
+
+    for path, expected in pairs { ["/live"] = { "websocket", "13" }, ["/chat"] = { "websocket", "13" }, ["/plain"] = { "TLS/1.3" } } do
+      status, headers = get(c, path)
+      equal({ status, headers.connection, { headers.upgrade, headers["sec-websocket-version"] } }, { 426, "Upgrade", expected })
+    end
     stop(server)
   end)
 
@@ -635,6 +668,13 @@ describe("http_server", function()
     equal((receive(c, true)), 101)
     stop(server)
     dozor.unregister "spec_late"
+  end)
+
+  it("the lines of a repeated Connection header form one list", function()
+    local server, port = start()
+    local rest = "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
+    equal((get(client.connect(port), "/live", "Connection: keep-alive\r\nConnection: Upgrade\r\n" .. rest)), 101)
+    stop(server)
   end)
 
   it("a connection stays HTTP unless a WebSocket is both requested and accepted", function()

@@ -53,6 +53,22 @@ static void request_parses_the_same_with_any_fragmentation(void **state)
     serve_options_unref(o);
 }
 
+static void only_an_http_1_1_client_is_told_to_continue(void **state)
+{
+    (void)state;
+    struct serve_options *o = options_new();
+    char head[] = "POST / HTTP/1.0\r\nHost: here\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n";
+    for (int minor = 0; minor <= 1; minor++) {
+        struct http *h = NULL;
+        struct parsed frame = {0};
+        head[strlen("POST / HTTP/1.")] = (char)('0' + minor);
+        assert_false(http_read(&h, o, false, (const uint8_t *)head, sizeof head - 1, NULL, &frame, NULL));
+        assert_int_equal(frame.interim != NULL, minor == 1);
+        http_free(h);
+    }
+    serve_options_unref(o);
+}
+
 static void mutated_requests_are_parsed_safely(void **state)
 {
     (void)state;
@@ -89,6 +105,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(request_parses_the_same_with_any_fragmentation),
+        cmocka_unit_test(only_an_http_1_1_client_is_told_to_continue),
         cmocka_unit_test(mutated_requests_are_parsed_safely),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

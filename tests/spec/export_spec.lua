@@ -197,6 +197,33 @@ describe("the exporter", function()
     contains(output, "the collector has responded with the status 400")
   end)
 
+  it("waits for as long as Retry-After asks, in seconds or as a date", function()
+    for _, is_date in ipairs { false, true } do
+      local due_s, retried_ms
+      run("counted", { OTEL_BSP_SCHEDULE_DELAY = "20" }, function()
+        if due_s then
+          retried_ms = retried_ms or dozor.wall_ms()
+          return ""
+        end
+        due_s = is_date and math.ceil(dozor.wall_ms() / 1000) + 2 or dozor.wall_ms() / 1000 + 2
+        local value = is_date and os.date("!%a, %d %b %Y %H:%M:%S GMT", due_s) or 2
+        return dozor.http.response { status = 429, headers = { ["retry-after"] = value } }
+      end)
+      truthy(retried_ms >= 1000 * due_s - 100, "a longer pause than its own, which is at most 1.5 s")
+    end
+  end)
+
+  it("counts the spans that a partial success rejects as dropped, and ignores a malformed response", function()
+    local partial_success = "\10\11" .. "\8\1" .. "\18\7too old"
+    for body, rejected in pairs { [partial_success] = 1, ["\10\0"] = 0, ["\10\2\8\128"] = 0, ["{}"] = 0 } do
+      local output, spans = run("counted", { OTEL_BSP_SCHEDULE_DELAY = "20" }, function() return #requests == 1 and body or "" end)
+      local exported, dropped = output:match "exported (%d+), dropped (%d+)"
+      equal(tonumber(dropped), rejected)
+      truthy(exported + dropped <= #spans, output)
+      equal(output:find "rejected them: too old" ~= nil, rejected > 0)
+    end
+  end)
+
   it("lets no silent collector delay a call or the shutdown", function()
     local output, _, stop_ms = run("flood", { OTEL_EXPORTER_OTLP_TIMEOUT = "600000" }, function() return dozor.NOREPLY end)
     contains(output, "all calls have returned")

@@ -2,6 +2,7 @@
 --- Protocol Buffers. core/proc/tracer.c encodes and queues the spans, and reads the sampler's settings. The
 --- variables and the retries follow OpenTelemetry's specification of the OTLP exporter.
 
+local calendar = require "dozor.durable.calendar"
 local core = require "dozor.core"
 local http_client = require "dozor.http.client"
 local log = require "dozor.log"
@@ -16,8 +17,9 @@ local M = {}
 local DELAY_MS, TIMEOUT_MS = 5000, 10000
 local SHUTDOWN_MS = 700
 local RETRY_PAUSES_MS = { 1000, 2000, 4000, 8000 }
+local LONGEST_PAUSE_MS = 300000 -- a wrong Retry-After must not end the export for good
 local IS_RETRYABLE = util.set_of { 429, 502, 503, 504 }
-local RESPONSE_BYTES = 65536
+local RESPONSE_BYTES, SHOWN_MESSAGE_BYTES = 65536, 200
 local WARN_EVERY_MS = 60000
 
 -- ----------------------------------------------------------------------------------------------- settings --
@@ -115,6 +117,37 @@ local function encode(resource, spans)
   return field(1, field(1, table.concat(key_values)) .. field(2, field(1, scope) .. spans))
 end
 
+local VARINT, LENGTH_DELIMITED = 0, 2
+local FIXED_BYTES = { [1] = 8, [5] = 4 } -- by wire type
+
+--- Returns the last value of each field of a message, by its tag. Raises if the message is malformed.
+local function decode(bytes)
+  local values, at = {}, 1
+
+  local function read_varint()
+    local byte = bytes:byte(at)
+    at = at + 1
+    return byte < 128 and byte or byte - 128 + 128 * read_varint()
+  end
+
+  while at <= #bytes do
+    local tag = read_varint()
+    if tag % 8 == VARINT then
+      values[tag] = read_varint()
+    else
+      local size = tag % 8 == LENGTH_DELIMITED and read_varint() or FIXED_BYTES[tag % 8]
+      values[tag], at = bytes:sub(at, at + size - 1), at + size
+    end
+  end
+  return values
+end
+
+--- Returns `rejected_spans` and `error_message` from the `partial_success` of an ExportTraceServiceResponse.
+local function decode_rejection(body)
+  local partial_success = decode(decode(body)[8 * 1 + LENGTH_DELIMITED] or "")
+  return partial_success[8 * 1 + VARINT] or 0, partial_success[8 * 2 + LENGTH_DELIMITED] or ""
+end
+
 -- ------------------------------------------------------------------------------------------------ sending --
 
 ---@class dozor.runtime.Exporter
@@ -122,6 +155,7 @@ end
 ---@field resource table<string, string>
 ---@field is_stopping? true
 ---@field warned_at number
+---@field resumes_at number no request is sent before this time of `core.now`, except in a shutdown
 ---@field exported dozor.Counter
 ---@field dropped dozor.Counter
 
@@ -133,27 +167,60 @@ local function drop(self, count, cause)
   log.warn("spans were dropped; dozor_spans_dropped_total counts them", { count = count, cause = cause })
 end
 
+--- Returns the pause that a Retry-After header asks for, in seconds or as a date (RFC 9110, section 10.2.3).
+local function retry_after_ms(value)
+  if value:find "^%d+$" then return 1000 * tonumber(value) end
+
+  local day, name, year, hour, minute, second =
+    value:match "^%a+, (%d%d) (%u%l%l) (%d%d%d%d) (%d%d):(%d%d):(%d%d) GMT$"
+  local month_at = name and ("JanFebMarAprMayJunJulAugSepOctNovDec"):find(name)
+  if not month_at then return 0 end
+
+  local days = calendar.first_day(tonumber(year) --[[@as integer]], (month_at + 2) / 3) + day - 1
+  return 1000 * (((days * 24 + hour) * 60 + minute) * 60 + second) - core.wall_ms()
+end
+
+local function postpone(self, pause_ms)
+  self.resumes_at = math.max(self.resumes_at, core.now() + math.min(pause_ms, LONGEST_PAUSE_MS))
+end
+
+--- Counts the spans of a batch that the collector has answered with a success, which may be a partial one.
+local function count_accepted(self, count, body)
+  local is_valid, rejected, message = pcall(decode_rejection, body)
+  rejected = is_valid and rejected > 0 and math.min(rejected, count) or 0
+
+  self.exported:inc(count - rejected)
+  if rejected == 0 then return end
+  drop(self, rejected, "the collector has rejected them: " .. message:sub(1, SHOWN_MESSAGE_BYTES))
+end
+
 --- Returns nothing after a success. Otherwise returns the cause, and whether another attempt may succeed.
-local function post(self, body)
+local function post(self, body, count)
+  local pause_ms = self.is_stopping and 0 or self.resumes_at - core.now()
+  if pause_ms > 0 then process.receive(pause_ms, function() return self.is_stopping end) end
+
   self.request.body = body
   local ok, response = pcall(http_client.send_unmeasured, self.request) ---@type boolean, any
   if not ok then return tostring(response.message), response.code ~= "too_large" end
-  if response.status >= 200 and response.status < 300 then return nil end
-  return ("the collector has responded with the status %d"):format(response.status),
-    IS_RETRYABLE[response.status]
+  if response.status >= 200 and response.status < 300 then
+    return count_accepted(self, count, response.body)
+  end
+
+  local is_retryable = IS_RETRYABLE[response.status]
+  if is_retryable then postpone(self, retry_after_ms(response.headers["retry-after"] or "")) end
+  return ("the collector has responded with the status %d"):format(response.status), is_retryable
 end
 
 local function send_batch(self, spans, count)
   local body = encode(self.resource, spans)
-  local cause, is_retryable = post(self, body)
+  local cause, is_retryable = post(self, body, count)
   for _, pause_ms in ipairs(RETRY_PAUSES_MS) do
     if not is_retryable or self.is_stopping then break end
-    process.receive(pause_ms * (0.5 + math.random()), function() return self.is_stopping end)
-    cause, is_retryable = post(self, body)
+    postpone(self, pause_ms * (0.5 + math.random()))
+    cause, is_retryable = post(self, body, count)
   end
 
-  if cause then return drop(self, count, cause) end
-  self.exported:inc(count)
+  if cause then drop(self, count, cause) end
 end
 
 --- Sends the batches that are full, and then the one that is being filled.
@@ -188,7 +255,7 @@ function M.run()
     return
   end
 
-  local self = { request = request, resource = read_resource(), warned_at = -math.huge }
+  local self = { request = request, resource = read_resource(), warned_at = -math.huge, resumes_at = 0 }
   self.exported =
     metrics.define("counter", "dozor_spans_exported", { help = "Spans that the collector took." })
   self.dropped = metrics.define("counter", "dozor_spans_dropped", { help = "Spans that were not exported." })

@@ -98,9 +98,19 @@ local function await_spans(count)
   while counter "dozor_spans_exported" + counter "dozor_spans_dropped" < count do dozor.sleep(20) end
 end
 
+local function print_counters()
+  io.stdout:write(("exported %d, dropped %d\n"):format(counter "dozor_spans_exported", counter "dozor_spans_dropped"))
+end
+
 function scenarios.batches()
   make_spans(2000)
   await_spans(1)
+end
+
+function scenarios.counted()
+  make_spans(9)
+  await_spans(10)
+  print_counters()
 end
 
 function scenarios.flood()
@@ -113,7 +123,7 @@ function scenarios.overflow()
   make_spans(35000)
   dozor.http.request(os.getenv "OTEL_EXPORTER_OTLP_ENDPOINT" .. "/resume")
   await_spans(35001)
-  io.stdout:write(("exported %d, dropped %d\n"):format(counter "dozor_spans_exported", counter "dozor_spans_dropped"))
+  print_counters()
 end
 
 scenarios[...]()

@@ -10,6 +10,7 @@ local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
 local ffi = require "ffi"
 local gate = require "dozor.runtime.gate"
+local hosts = require "dozor.pg.hosts"
 local io = require "dozor.runtime.io"
 local json = require "dozor.json"
 local libpq = require "dozor.store.postgres.libpq"
@@ -30,15 +31,17 @@ local ROWS_PER_TURN = 256
 --- the server's machine is gone.
 local DEFAULTS = { client_encoding = "UTF8", fallback_application_name = "dozor", keepalives_idle = "30" }
 
---- Configures a session. Notices are turned off, because libpq would print them to stderr.
-local SETUP = "SET client_min_messages = error; SET bytea_output = hex;"
+--- Configures a session. Notices are turned off, because libpq would print them to stderr. Without
+--- extra digits, the server would round each float8.
+local SETUP = "SET client_min_messages = error; SET bytea_output = hex; SET extra_float_digits = 3;"
 --- Makes the server cancel a statement whose connection we have closed. Servers before version 14, and those
 --- on Windows, reject this setting.
 local CANCEL_ON_CLOSE = "SET client_connection_check_interval = 50;"
 
 --- The steps of DISCARD ALL, except for DISCARD PLANS. DISCARD ALL itself cannot share a query with SETUP.
-local RESET = "CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ALL; DEALLOCATE ALL; UNLISTEN *;"
-  .. "SELECT pg_catalog.pg_advisory_unlock_all(); DISCARD TEMP; DISCARD SEQUENCES;"
+--- Without RESET ROLE, servers from before November 2024 would drop the role that the URL has set.
+local RESET = "CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DEALLOCATE ALL;"
+  .. "UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock_all(); DISCARD TEMP; DISCARD SEQUENCES;"
 
 local TYPE_QUERY = [[SELECT typbasetype AS base, typelem AS element, typdelim::text AS delimiter,
   typoutput = 'pg_catalog.array_out'::regproc AS is_array FROM pg_catalog.pg_type WHERE oid = $1]]
@@ -124,33 +127,9 @@ local function try_address(self, target, deadline)
   return why
 end
 
---- Tries each host in turn, with an equal share of the remaining time. We resolve the names and pass libpq
---- one address at a time, because its lookups block, and its asynchronous interface has no per-address
---- timeout.
 local function connect(self, deadline)
-  local settings, why = self.settings, nil
-  local servers = libpq.servers(settings)
-  local connect_timeout_ms = 1000 * (tonumber(settings.connect_timeout) or 0)
-
-  for i, server in ipairs(servers) do
-    local host, addresses = server.host, { server.hostaddr }
-    local share_ms = math.max(0, deadline - core.now()) / (#servers - i + 1)
-    if connect_timeout_ms > 0 then share_ms = math.min(share_ms, connect_timeout_ms) end
-    local ends = core.now() + share_ms
-
-    if addresses[1] == "" and host:find "^[^/@]" then -- not a Unix socket
-      local found, reason = io.resolve(host, share_ms)
-      addresses = found or {}
-      if not found then why = ("cannot resolve '%s': %s"):format(host, reason) end
-    end
-
-    for _, address in ipairs(addresses) do
-      why = try_address(self, { host = host, hostaddr = address, port = server.port }, ends)
-      if not why then return end
-    end
-  end
-
-  error(failure("connect_failed", why), 0)
+  local why = hosts.try_each(self.settings, deadline, function(...) return try_address(self, ...) end)
+  if why then error(failure("connect_failed", why), 0) end
 end
 
 -- ------------------------------------------------------------------------------------------------ queries --
@@ -243,6 +222,19 @@ local function error_of(result)
   return message and failure("sql_error", message, fields)
 end
 
+--- True if the column would replace a different value of an earlier column that has the same name. The keys
+--- of a join are equal, and nobody reads the results of several calls of set_config.
+local function replaces_a_value(result, column, name, text)
+  if name == "set_config" then return false end
+
+  for earlier = 0, column - 1 do
+    local is_namesake = text_of(lib.PQfname(result, earlier)) == name
+      and lib.PQgetisnull(result, 0, earlier) == 0
+    if is_namesake and text_of(lib.PQgetvalue(result, 0, earlier)) ~= text then return true end
+  end
+  return false
+end
+
 --- Appends a row to `outcome.rows`. A value whose type has not been looked up yet stays a string, and is
 --- listed in `outcome.undecoded`.
 local function add_row(outcome, result, types)
@@ -255,6 +247,8 @@ local function add_row(outcome, result, types)
       if outcome.bytes > MAX_RESULT_BYTES then fail_too_large() end
 
       local oid, value = lib.PQftype(result, column), ffi.string(lib.PQgetvalue(result, 0, column), length)
+      if row[name] ~= nil and replaces_a_value(result, column, name, value) then outcome.ambiguous = name end
+
       local known = types[oid]
       if not known then
         table.insert(outcome.undecoded, { row = row, name = name, text = value, oid = oid })
@@ -284,6 +278,7 @@ local function take_result(outcome, result, types)
     outcome.undecoded = {}
     outcome.bytes = 0
     outcome.command = nil
+    outcome.ambiguous = nil
   end
 
   if status == SINGLE_TUPLE then return add_row(outcome, result, types) end
@@ -301,7 +296,14 @@ local function execute(self, sql, texts, count, deadline)
   local outcome = { rows = json.list(), undecoded = {}, bytes = 0 }
   send(self, sql, texts, count, deadline)
   read_results(self, outcome, take_result, deadline)
-  if not outcome.error and not outcome.command then fail_lost(self) end
+  if outcome.error then return outcome end
+  if not outcome.command then fail_lost(self) end
+
+  if outcome.ambiguous then
+    local text =
+      "the result has two different columns named '%s'; rename one with AS. The statement was executed"
+    outcome.error = failure("bad_argument", text:format(outcome.ambiguous))
+  end
   return outcome
 end
 
@@ -529,6 +531,7 @@ local function parse(url)
   for _, name in ipairs { "host", "hostaddr", "port", "connect_timeout" } do
     settings[name] = settings[name] or os.getenv("PG" .. name:upper()) or ""
   end
+  settings.target_session_attrs = settings.target_session_attrs or os.getenv "PGTARGETSESSIONATTRS"
   return settings
 end
 

@@ -40,6 +40,30 @@ describe("a query", function()
     connection:close()
   end)
 
+  with_pool("refuses to lose one of two columns that have the same name", { size = 1 }, function(db)
+    for _, sql in ipairs { "SELECT 1 AS a, 2 AS a", "SELECT false AS a, NULL AS a, 1 AS b, true AS a", "SELECT 1 AS a, generate_series(1, 2) AS a" } do
+      contains(raises("bad_argument", query, db, sql).message, "two different columns named 'a'; rename one with AS")
+    end
+    equal(query(db, "SELECT 1 AS a, 1 AS a, NULL AS a"), { { a = 1 } })
+    equal(query(db, "SELECT 1 AS a, 2 AS a; SELECT 3 AS a"), { { a = 3 } })
+    equal(#query(db, "SELECT set_config('app.a', '1', true), set_config('app.b', '2', true)"), 1)
+  end)
+
+  it("keeps the URL's role after a reset, and all digits of a float8", function()
+    local connection = dozor.pg.new(URL .. "&options=-crole%3Dpg_monitor%20-cextra_float_digits%3D0")
+    for _ = 1, 2 do
+      equal(connection:query "SELECT current_user::text AS role, 0.1::float8 + 0.2 AS sum", { { role = "pg_monitor", sum = 0.1 + 0.2 } })
+      connection:reset()
+    end
+    connection:close()
+  end)
+
+  it("prefers a standby, but takes the primary if there is none", function()
+    local connection = dozor.pg.new(URL .. "&target_session_attrs=prefer-standby")
+    equal(connection:query "SELECT pg_is_in_recovery() AS is_standby", { { is_standby = false } })
+    connection:close()
+  end)
+
   it("returns a result that has arrived in time, even if a neighbour's long turn delays its reading", function()
     local connection, observer = dozor.pg.new(URL), dozor.pg.new(URL)
     local backend = connection:query("SELECT pg_backend_pid() AS pid")[1].pid

@@ -54,6 +54,7 @@ dz_spec(arrivals ENVIRONMENT no_proxy=* OPTIONS --workers 2 --log-level off)
 dz_test(spec/spread_simulated LABELS first_tier release_only COMMAND ${dozor} test ${specs}/simulated.lua ${specs}/spread_spec.lua)
 dz_simulated_spec(pool ENVIRONMENT no_proxy=*)
 dz_simulated_spec(http_routes LABELS release_only ENVIRONMENT no_proxy=*)
+dz_test(spec/postgres_hosts LABELS first_tier COMMAND ${dozor} test ${specs}/simulated.lua ${specs}/postgres_hosts_spec.lua)
 dz_test(spec/postgres COMMAND ${with_postgres} ${dozor} run --log-level off ${specs}/run.lua ${specs}/postgres_spec.lua)
 
 dz_test(spec/stubs LABELS first_tier COMMAND ${dozor} test ${specs}/stubs)

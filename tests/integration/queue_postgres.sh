@@ -113,6 +113,13 @@ a_late_message_degrades_the_status_and_a_large_backlog_hides_no_failure() {
 
 index_state() { echo "SELECT string_agg(indisvalid::text, ' ') FROM pg_index WHERE indexrelid::regclass::text LIKE '$1\_index\_%'"; }
 
+run_logged_statement() { # run_logged_statement PREFIX: does what the log of `host` asks of an administrator
+  wait_until 20 says host "ask an administrator to run the statement" || fail "the statement is not logged"
+  grep "ask an administrator" "$work/host.log" >"$work/line.json"
+  lua "io.open('$work/index.sql', 'w'):write(dozor.json.decode(io.open('$work/line.json'):read '*l').statement) collectgarbage()"
+  psql -q -v ON_ERROR_STOP=1 "$POSTGRES" -f "$work/index.sql" && is true "$(index_state "$1")" || fail "the statement does not create the index"
+}
+
 two_nodes_build_an_index_once_without_blocking_saves() {
   local port
   port="$(free_port 2)"
@@ -142,12 +149,9 @@ an_invalid_index_is_rebuilt_and_a_role_without_the_right_logs_the_statement() {
   create_tables weak
   ask "CREATE ROLE app LOGIN; $(grep '^ *GRANT ' "$root/docs/operate/store.md" | sed s/dozor_/weak_/g)"
   url="${POSTGRES/dozor@/app@}" start_host host weak --log-format json
-  wait_until 20 says host "ask an administrator to run the statement" || fail "the statement is not logged"
   is_ready host
   saves ann
-  grep "ask an administrator" "$work/host.log" >"$work/line.json"
-  lua "io.open('$work/index.sql', 'w'):write(dozor.json.decode(io.open('$work/line.json'):read '*l').statement) collectgarbage()"
-  ask "$(cat "$work/index.sql")" && is true "$(index_state weak)" || fail "the statement does not create the index"
+  run_logged_statement weak
   kill -TERM "$started"
   wait "$started"
 
@@ -156,6 +160,58 @@ an_invalid_index_is_rebuilt_and_a_role_without_the_right_logs_the_statement() {
   start_host host weak
   becomes true "$(index_state weak)"
   is 0 "SELECT count(*) FROM pg_index WHERE indexrelid = $broken" || fail "the invalid index was kept"
+}
+
+# Creates a store whose owner has a time limit, and an open transaction for which a build must wait.
+hold_up_a_limited_build() { # hold_up_a_limited_build ROLE-AND-PREFIX
+  ask "CREATE ROLE $1 LOGIN; GRANT CREATE ON SCHEMA public TO $1; SET ROLE $1; $("$dozor" state schema --store-prefix "$1")" ||
+    fail "cannot create the store"
+  ask "ALTER ROLE $1 SET statement_timeout = 1000"
+  hold "LOCK TABLE $1_record IN ROW EXCLUSIVE MODE"
+}
+
+a_roles_time_limits_do_not_cancel_the_build_of_an_index() {
+  hold_up_a_limited_build limited
+  ask "ALTER ROLE limited SET lock_timeout = 500"
+  url="${POSTGRES/dozor@/limited@}" start_host host limited 9>&-
+  becomes 1 "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'CREATE INDEX%limited%' AND state = 'active'
+    AND query_start < now() - interval '1.2 s'"
+  finish COMMIT
+  becomes true "$(index_state limited)"
+  ! says host "could not be built" || fail "a build has failed"
+}
+
+behind_a_pooler_a_cancelled_build_is_left_to_an_administrator() {
+  local pool="${POSTGRES#*host=}/limits" as=() PATH="$PATH:/usr/sbin"
+  command -v pgbouncer >/dev/null || { echo "  skipped: there is no pgbouncer"; return; }
+  [ "$(id -u)" -ne 0 ] || as=(setpriv --reuid nobody --regid nogroup --clear-groups)
+  "${as[@]}" mkdir "$pool"
+  printf '%s\n' "[databases]" "shop = host=${POSTGRES#*host=} dbname=postgres user=pooled" "[pgbouncer]" \
+    "unix_socket_dir = $pool" "auth_type = any" "pool_mode = transaction" >"$pool/pool.ini"
+  start pooler "${as[@]}" pgbouncer "$pool/pool.ini"
+  local url="postgresql://pooled@/shop?host=$pool&port=6432"
+
+  hold_up_a_limited_build pooled
+  wait_until psql -q "$url" -c "" 2>/dev/null || fail "the pooler does not start"
+  start_host host pooled --log-format json 9>&-
+  wait_until 20 says host "ask an administrator" || fail "the build is not given up"
+  finish COMMIT
+  run_logged_statement pooled
+  [ "$(psql -qAt "$url" -c "SHOW statement_timeout")" = 1s ] || fail "a setting has reached the pooler's next client"
+}
+
+a_roles_time_limits_do_not_end_a_restore() {
+  write source.lua <<<'require("dozor.store.client").store_id() require("dozor").shutdown()'
+  run 0 "$dozor" run --store "$work/backup" "$work/source.lua"
+  ask "CREATE ROLE restorer LOGIN SUPERUSER; ALTER ROLE restorer SET statement_timeout = 1000; ALTER ROLE restorer SET lock_timeout = 500"
+  ask "ALTER ROLE restorer SET transaction_timeout = 1000" 2>/dev/null # only PostgreSQL 17 and later have it
+  create_tables target
+  hold "LOCK TABLE target_record"
+  start restore "$dozor" state restore "$work/backup/source.db" --store "${POSTGRES/dozor@/restorer@}" --store-prefix target 9>&-
+  becomes 1 "SELECT count(*) FROM pg_stat_activity WHERE usename = 'restorer' AND wait_event_type = 'Lock'
+    AND query_start < now() - interval '1.2 s'"
+  finish COMMIT
+  wait "$started" || fail "the restore has failed"
 }
 
 # A lock on the table would block saves too, so a row security policy makes only the queries wait for one.
@@ -416,4 +472,7 @@ run_tests \
   a_late_message_degrades_the_status_and_a_large_backlog_hides_no_failure \
   two_nodes_build_an_index_once_without_blocking_saves \
   an_invalid_index_is_rebuilt_and_a_role_without_the_right_logs_the_statement \
+  a_roles_time_limits_do_not_cancel_the_build_of_an_index \
+  behind_a_pooler_a_cancelled_build_is_left_to_an_administrator \
+  a_roles_time_limits_do_not_end_a_restore \
   a_blocked_query_times_out_and_delays_no_save

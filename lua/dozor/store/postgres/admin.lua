@@ -20,8 +20,7 @@ local function in_transaction(settings, change, ...)
   local db = postgres.connect_as_admin(settings)
   local ok, result = pcall(function(...)
     db.run "BEGIN ISOLATION LEVEL READ COMMITTED"
-    db.run "SET LOCAL statement_timeout = 0"
-    db.run "SET LOCAL idle_in_transaction_session_timeout = 0"
+    db.run(sql.NO_TIME_LIMITS)
     db.run(sql.SCHEMA_LOCK)
 
     local result = change(db, ...)

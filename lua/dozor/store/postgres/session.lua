@@ -322,6 +322,7 @@ local function receive(self)
     end
     local text = ffi.string(lib.PQresultErrorField(result, libpq.DIAG_MESSAGE_PRIMARY))
     outcome = server_failure(text, ffi.string(state))
+    self.last_sqlstate = outcome.sqlstate -- for an error after which the server closes the connection
   end
 
   lib.PQclear(result)

@@ -14,7 +14,7 @@ local table_new = require "table.new"
 
 local M = {}
 
-local NOT_ALLOWED, CANCELLED = "42501", "57014"
+local NOT_ALLOWED, CANCELLED, TRANSACTION_TIMEOUT = "42501", "57014", "25P04"
 local LOCK_TIMEOUT = "250ms"
 --- The reads that complete a write. They wait for a lock, because they cannot be repeated alone.
 local FOLLOWS_WRITE = { read = true, has_version = true }
@@ -398,22 +398,50 @@ function GENERATED.count(self, query)
   return run_query(self, query, query_sql.count(sql.DIALECT, self.prefix, query), unpack)
 end
 
+local function run_alone(self, text) return self.session:run { { text }, is_unguarded = true } end
+
+--- Returns the outcome of a build, or nil if a time limit has cancelled it behind a pooler.
+local function create_index(self, statement)
+  local is_direct = self.session:is_direct()
+  self.session.last_sqlstate = nil
+  local ok, outcome = pcall(run_alone, self, statement)
+
+  local sqlstate = self.session.last_sqlstate
+  if not is_direct and (sqlstate == CANCELLED or sqlstate == TRANSACTION_TIMEOUT) then return nil end
+  if not ok then error(outcome, 0) end
+  return outcome
+end
+
 --- Returns false while another session is building an index, because two builds would deadlock. Returns
---- { statement = } if the role may not create the index.
+--- { statement = } if the role may not create the index, or has too little time for it.
 function GENERATED.build_index(self, index)
   local name = query_sql.index_name(self.prefix, index)
   local state = transact(self, { { expand(sql.INDEX_STATE, self.prefix), name } })[1]
   if state.is_valid then return true end
   if state.is_building then return false end
 
-  local statement = query_sql.create_index(sql.DIALECT, self.prefix, index)
-  local function run_alone(text) return self.session:run { { text }, is_unguarded = true } end
+  -- A concurrent build cannot share a transaction with a setting, and a pooler would pass on the session's.
+  if self.session:is_direct() then
+    transact(self, { { expand(sql.NO_TIME_LIMITS, self.prefix, { IS_LOCAL = "false" }) } })
+  end
 
-  local outcome = state.is_present and run_alone("DROP INDEX CONCURRENTLY " .. name) or {}
-  if not outcome.sqlstate then outcome = run_alone(statement) end
+  -- A failed build leaves an invalid index, and `create` does nothing until that has been dropped.
+  local create = query_sql.create_index(sql.DIALECT, self.prefix, index)
+  local drop = "DROP INDEX CONCURRENTLY IF EXISTS " .. name
+  local both = drop .. "; " .. create
 
-  if outcome.sqlstate == NOT_ALLOWED then return { statement = statement } end
-  rows_or_raise(outcome)
+  local dropped = state.is_present and run_alone(self, drop) or {}
+  if dropped.sqlstate == NOT_ALLOWED then return { statement = both } end
+  rows_or_raise(dropped)
+
+  local created = create_index(self, create)
+  if not created then
+    local is_connected, outcome = pcall(run_alone, self, drop)
+    return { statement = is_connected and not outcome.sqlstate and create or both }
+  end
+
+  if created.sqlstate == NOT_ALLOWED then return { statement = create } end
+  rows_or_raise(created)
   return true
 end
 

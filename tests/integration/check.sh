@@ -565,6 +565,14 @@ an_entity_needs_a_shared_supervisor() {
   accepted
 }
 
+a_member_of_a_pool_cannot_be_durable() {
+  project
+  write app/behaviors/saver.lua <<<'return { durable = true, init = function() return {} end }'
+  config "supervisors = { one { behavior = 'pool', args = { { size = 1, behavior = 'saver' } } } }"
+  run 1 "$dozor" check app/cluster.lua
+  expect err "'saver' is durable, but a pool's member"
+}
+
 a_secret_may_come_from_the_environment() {
   project
   write app/cluster.lua <<<'return { nodes = { { id = "a@10.0.0.1:4369" } } }'
@@ -589,6 +597,7 @@ run_tests \
   the_args_of_members_and_handlers_are_examined \
   every_checked_behaviour_has_its_args_examined \
   an_entity_needs_a_shared_supervisor \
+  a_member_of_a_pool_cannot_be_durable \
   a_secret_may_come_from_the_environment \
   an_idle_timeout_for_subtrees_gets_a_warning \
   a_shutdown_timeout_that_the_host_cuts_short_gets_a_warning \

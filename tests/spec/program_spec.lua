@@ -248,6 +248,7 @@ describe("program", function()
     } do
       equal(wrong({ command = "sleep 1000", [name] = value }).argument, name)
     end
+    equal(wrong({ command = "true", env = "KEY=secret" }).got, "a string (not shown)")
     equal(wrong({ command = "sleep 1000", ready = { line = "(" } }).argument, "ready.line")
     equal(wrong({ command = "sleep 1000", ready = { port = "http" } }).argument, "ready.port")
     contains(wrong({ command = "echo no licence; exit 4", ready = { line = "^ready" } }).message, "did not become ready: sh exited with code 4: no licence")

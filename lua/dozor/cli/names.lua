@@ -294,6 +294,8 @@ local function is_starting(node) return node.is_starting end
 local RUNS_BEHAVIOR = util.set_of { "http_server", "tcp_server", "pool" }
 local NEEDS_SHARED = "'%s' is an entity or a workflow, which cannot start under an ordinary supervisor; "
   .. "list its spec in shared_supervisors"
+local CANNOT_SAVE = "'%s' is durable, but a pool's member or a connection's handler cannot save its state; "
+  .. "remove `durable`, or keep the state in a supervisor's child"
 
 local function loaded_behavior(name)
   if node_files.is_found(name) then return node_files.loaded(name) end
@@ -364,6 +366,9 @@ local function check_child(child, field, scope, hosts, is_placed)
 
       local is_misplaced = rawget(value, behaviors.ENTITY) and not (scope.is_shared or scope.is_in_options)
       if is_misplaced then report("child_error", use.field, NEEDS_SHARED:format(name)) end
+
+      local cannot_save = scope.is_in_options and value.durable ~= nil
+      if cannot_save then report("child_error", use.field, CANNOT_SAVE:format(name)) end
       return
     elseif scope.enclosing[path] then
       if inner.is_template then return end -- its children start only on demand

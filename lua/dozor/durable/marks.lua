@@ -24,7 +24,8 @@ local M = {}
 
 local KEEP_IDS_MS = require("dozor.store.common.operations").KEEP_IDS_MS
 local REPEATED = "%s runs again, and its earlier attempt has already changed another entity (the operation "
-  .. "'%s' of '%s'); use dozor.queue, flow.ref or an id, or retry = true if the operation may run again"
+  .. "'%s' of '%s'); that change stays. For new work, use dozor.queue in a handler, flow.ref outside a step, "
+  .. "or an id; use retry = true if the operation may run again"
 
 ---@class dozor.durable.SavedMark the contents of a mark's row. It has only a nonce if its reply is unusable
 ---@field nonce integer of the attempt that has made the change, or has last been given its reply

@@ -8,6 +8,7 @@ local runtime_settings = require "dozor.runtime.settings"
 local M = {}
 
 local EXPECTED = 'a list of origins, such as { "https://app.example.com" }, or "any"'
+local EXPECTED_ENTRY = "a page's origin, as http(s)://host[:port] without a path or a wildcard"
 local DEFAULT_PORTS = { http = ":80", https = ":443" }
 local LOGGED_BYTES = 200
 
@@ -30,9 +31,11 @@ function M.read(argument, origins)
   check.list(argument, origins, EXPECTED)
 
   local allowed = {}
-  for _, origin in ipairs(origins) do
+  for i, origin in ipairs(origins) do
     local is_origin = origin == "null" or type(origin) == "string" and origin:find "^%a[%w+.-]*://[^/*?#%s]+$"
-    if not is_origin then check.fail(argument, EXPECTED, origin) end
+    if not is_origin or origin:lower():find "^wss?:" then
+      check.fail(("%s[%d]"):format(argument, i), EXPECTED_ENTRY, origin)
+    end
     allowed[canonical(origin)] = true
   end
   return allowed

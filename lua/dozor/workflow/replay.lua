@@ -62,7 +62,9 @@ local function check_caller(replay, problem)
 
   local attempt = core_request.attempts[core.self()]
   local text = "flow was used in another coroutine or process than that of run"
-  if attempt then text = ("flow was used inside the step '%s'"):format(attempt.name) end
+  if attempt then
+    text = ("flow was used inside the step '%s'; use it before or after the step"):format(attempt.name)
+  end
   local err = core.make_error("bad_argument", problem or text)
 
   local culprit = attempt or replay

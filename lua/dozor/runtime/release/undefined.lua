@@ -149,7 +149,10 @@ function M.message(name)
   if word == "true" or word == "false" or word == "nil" then
     return ("'%s' is not defined; did you mean %s?"):format(name, word)
   end
-  return ("'%s' is not defined; put a string in quotes, or write _G.%s if it may be nil"):format(name, name)
+
+  local text = "'%s' is not defined; put a string in quotes, or write _G.%s if it may be nil"
+  local is_like_variable = name:find "^%u[%u%d_]+$"
+  return text:format(name, name) .. (is_like_variable and "; os.getenv reads the environment" or "")
 end
 
 --- Makes the chunk raise an error when it reads a suspect that is still undefined. Call it after the chunk

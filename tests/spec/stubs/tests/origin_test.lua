@@ -84,7 +84,7 @@ test("a behaviour without routes admits an origin with allow_origin", function()
 end)
 
 test("origins that no browser sends are refused when the routes are built", function()
-  for _, origins in ipairs { APP, true, { "*" }, { "app.example" }, { APP .. "/" }, { "https://*.example" }, { 7 }, { [APP] = true } } do
+  for _, origins in ipairs { APP, true, { "*" }, { "wss://app.example" }, { "app.example" }, { APP .. "/" }, { "https://*.example" }, { 7 }, { [APP] = true } } do
     test.raises("bad_argument", http.routes, { ["GET /"] = { origins = origins, handler = upgrade } })
   end
 end)

@@ -251,6 +251,26 @@ a_host_with_a_new_name_does_not_silently_start_from_zero() {
   count 0 stateless 1 --node "a@127.0.0.1:$port"
 }
 
+a_file_route_serves_no_file_of_a_store() {
+  write served/site.lua <<'LUA'
+local dozor = require "dozor"
+dozor.behaviors.register("saver", { durable = true, init = function() return {} end, handle_call = function() return true end })
+dozor.supervisor.start { name = "site", children = { { id = "x", behavior = "saver" } } }
+dozor.call(dozor.address("site", "x"), 1)
+
+local route = dozor.http.files "."
+for _, name in ipairs(arg) do
+  if route { method = "HEAD", path = name, headers = {} } then io.write(name, " ") end
+end
+dozor.shutdown()
+LUA
+  count 0 served/other 1
+  (cd "$work/served" && mkdir data && touch data/atlas.db copy.db notes.txt && ln -s site.db-wal link && ln -s . same)
+  local names=(site.db site.db-wal site.db-leases site.db.lock link same/site.db copy.db other/count.db data/atlas.db notes.txt)
+  run 0 "$dozor" run --store "$work/served/same" "$work/served/site.lua" "${names[@]}"
+  [ "$(cat "$work/out.log")" = "data/atlas.db notes.txt " ] || fail "other files were served"
+}
+
 a_store_of_an_unknown_format_is_refused() {
   mkdir "$work/format"
   write future.lua <<'LUA'
@@ -320,6 +340,7 @@ run_tests \
   a_store_that_is_lost_during_the_shutdown_fails_the_host \
   store_files_are_accessible_only_to_their_owner \
   a_host_with_a_new_name_does_not_silently_start_from_zero \
+  a_file_route_serves_no_file_of_a_store \
   a_store_of_an_unknown_format_is_refused \
   the_view_is_read_only_json_and_finds_a_supervisor_by_index \
   an_old_library_ends_the_host_with_both_versions \

@@ -4,6 +4,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local descriptors = require "dozor.runtime.descriptors"
 local io = require "dozor.runtime.io"
+local location = require "dozor.store.location"
 local process = require "dozor.process"
 local util = require "dozor.runtime.util"
 local uv = require "dozor.uv"
@@ -50,10 +51,23 @@ local function is_public(path)
   return not path:find "%z"
 end
 
---- True if the path, with all symbolic links resolved, is inside the root and passes `is_public`.
+--- True for NAME.db and the files beside it, such as NAME.db-wal, if they are in the folder of this host's
+--- store or belong to another store. The store's folder may be the project's own, so other names do not count.
+---@param real string a path without symbolic links
+local function is_store_file(real)
+  local database = real:match "^.*%.db$" or real:match "^(.*%.db)[-.][^/]*$"
+  if not database then return false end
+  if uv.fs_stat(database .. ".lock") then return true end -- see store/sqlite/files.lua
+
+  return uv.fs_realpath(real:match "^.*/") == uv.fs_realpath(location.folder())
+end
+
+--- True if the path, with all symbolic links resolved, is inside the root, passes `is_public`, and is no file
+--- of a store.
 local function is_inside(root, path)
   local real = uv.fs_realpath(path)
-  return real ~= nil and (real .. "/"):sub(1, #root) == root and is_public(real:sub(#root + 1))
+  if not real or (real .. "/"):sub(1, #root) ~= root then return false end
+  return is_public(real:sub(#root + 1)) and not is_store_file(real)
 end
 
 --- Closes the file. This also runs after the process has ended, so it cannot use `uv.fs_close`, which needs a

@@ -53,6 +53,10 @@ function M.service_name(number) return number == 1 and "$store" or "$store" .. n
 ---@return string
 function M.directory() return core.store or (core.script_dir or ".") .. "/dozor-state" end
 
+--- The directory of the SQLite file, whether or not other nodes share that file.
+---@return string
+function M.folder() return (M.shared_file() or ""):match "^.*/" or M.directory() end
+
 local function script_name() return ((arg and arg[0] or "dozor"):gsub("^.*/", ""):gsub("%.lua$", "")) end
 
 local function file_name()

@@ -251,6 +251,22 @@ a_host_with_a_new_name_does_not_silently_start_from_zero() {
   count 0 stateless 1 --node "a@127.0.0.1:$port"
 }
 
+default_directory_gets_no_new_file_beside_an_unused_one() {
+  mkdir "$work/renamed" && cd "$work/renamed" || exit 1
+  cp ../count.lua old.lua && cp ../count.lua new.lua
+  run 0 "$dozor" run old.lua 3
+  run 1 "$dozor" run new.lua 1
+  expect err "dozor state restore ./dozor-state/old.db --store ./dozor-state/new.db"
+  expect err "start it once with --store ./dozor-state"
+  [ ! -e dozor-state/new.db ] || fail "the refused host has created its file"
+
+  run 0 "$dozor" run --store ./dozor-state new.lua 1
+  run 0 "$dozor" run new.lua 1
+  expect out "count 2"
+  run 0 "$dozor" run old.lua 1
+  expect out "count 4"
+}
+
 a_file_route_serves_no_file_of_a_store() {
   write served/site.lua <<'LUA'
 local dozor = require "dozor"
@@ -340,6 +356,7 @@ run_tests \
   a_store_that_is_lost_during_the_shutdown_fails_the_host \
   store_files_are_accessible_only_to_their_owner \
   a_host_with_a_new_name_does_not_silently_start_from_zero \
+  default_directory_gets_no_new_file_beside_an_unused_one \
   a_file_route_serves_no_file_of_a_store \
   a_store_of_an_unknown_format_is_refused \
   the_view_is_read_only_json_and_finds_a_supervisor_by_index \

@@ -15,6 +15,7 @@ local M = {}
 ---@field path? string the path, if the store is an SQLite file
 ---@field shared? boolean other nodes use the same file
 ---@field user? dozor.store.User this node, if the file is shared
+---@field is_default? boolean the file is in the default directory, which nobody has named
 ---@field path_without_node? string the file that this host would have outside a cluster
 ---@field prefix? string the prefix of the table names
 ---@field flush? boolean flush each commit, so that it survives a power failure and not only a crash
@@ -99,6 +100,7 @@ function M.settings()
 
   settings.path = anchored((M.shared_file() or M.directory() .. "/" .. M.file_name()) .. ".db")
   settings.shared = M.shared()
+  settings.is_default = core.store == nil
   if not settings.shared then
     settings.path_without_node = anchored(M.directory() .. "/" .. script_name() .. ".db")
   elseif core.is_clustered() then

@@ -245,8 +245,8 @@ local function is_in_use(path)
   return is_locked
 end
 
---- Reports unused stores in the same directory, because a host gets a new, empty file when its node or its
---- script is renamed.
+--- Refuses to create a file beside an unused one that has saved state, because a host gets a new, empty file
+--- when its node or its script is renamed. In a directory that the user has named, it only warns.
 local function check_neighbours(settings)
   local directory = directory_of(settings.path)
   for name in luv.fs_scandir_next, result_or_raise(directory, luv.fs_scandir(directory)) do
@@ -257,6 +257,9 @@ local function check_neighbours(settings)
         .. ("dozor state restore %s --store %s"):format(other, settings.path)
       if other == settings.path_without_node then
         fail(true, "%s. To start with no state, move that file to another directory", text)
+      end
+      if settings.is_default then
+        fail(true, "%s. If this is another program, start it once with --store %s", text, directory)
       end
       io.stderr:write(text, "\n")
     end

@@ -74,10 +74,9 @@ static void write_paths(struct build *b, const char *path)
 static void write_outsider(struct build *b, const struct boot_outsider *outsider)
 {
     build_key(b, "outsider");
-    build_map(b, 3);
+    build_map(b, 2);
     build_kstring(b, "cause", outsider->cause);
     build_kbool(b, "is_listed", outsider->is_listed);
-    build_kbool(b, "is_store_accidental", outsider->is_store_accidental);
 }
 
 static void write_start(struct build *b, const struct up_settings *up, size_t node, const struct buf *origin,
@@ -97,6 +96,8 @@ static void write_start(struct build *b, const struct up_settings *up, size_t no
         build_key(b, "origin");
         build_string(b, (const char *)origin->data, origin->len);
     }
+    build_key(b, "seeds");
+    string_list_write(b, &up->cluster.seeds);
     if (outsider && *outsider->cause)
         write_outsider(b, outsider);
     build_close_map(b, map);

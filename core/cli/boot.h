@@ -8,7 +8,7 @@
  * absolute_path, index = the node's position in `nodes`, and the lists shared_supervisors, supervisors (empty
  * except on the first node), own_supervisors }. Outside a simulation it also has `origin`, a string that
  * encodes what a reload needs to evaluate the config again (node_config.h). If the node has a boot_outsider,
- * `outsider` contains its fields, for lua/dozor/cluster/outsiders.lua. */
+ * `outsider` contains its fields, for lua/dozor/cluster/outsiders.lua. `seeds` lists the named seeds. */
 #ifndef CLI_BOOT_H
 #define CLI_BOOT_H
 
@@ -36,7 +36,6 @@ struct boot {
 struct boot_outsider {
     char cause[NODE_ID_MAX + 64]; /* why this node looks for it; empty if there is no such node */
     bool is_listed;               /* the config lists it on another machine */
-    bool is_store_accidental;     /* the user has named no store, and the default file does not exist yet */
 };
 
 /* Reads the message from a buffer that boot_write filled, and takes ownership of the buffer's memory. */

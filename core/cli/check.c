@@ -137,6 +137,7 @@ static int check_config(struct plugins *plugins, const char *path, const struct 
     char variable[CLI_VARIABLE_MAX];
     enum secret_rule rule = cli_variable("--secret-file", variable) ? SECRET_OPTIONAL : SECRET_ADVISED;
     code = code ? code : node_config_check(path, &up, NULL, rule);
+    code = code ? code : node_config_check_store(path, &up);
     code |= check_config_supervisors(&(struct config_check){.path = path, .value = value, .up = &up});
     code |= cli_check_files(path, &up, NULL);
 

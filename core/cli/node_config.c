@@ -277,18 +277,16 @@ static const char *find_unlisted_seed(const struct up_settings *up)
     return NULL;
 }
 
-/* True if the store is the default file, and that file would have to be created. */
-static bool is_store_accidental(const struct start *s, const char *store)
+/* True if the store is an SQLite file that would have to be created; see lua/dozor/store/one_file.lua. */
+static bool is_store_new(const char *store)
 {
-    char file[STORE_MAX + sizeof ".db"];
-    struct host_settings given;
-    node_config_host(&given, s->up, s->node);
-    node_config_override(&given, s->options);
-    if (*given.store)
+    char file[STORE_MAX + sizeof ".db"], note[STORE_MAX + sizeof ".db.here"];
+    if (strncmp(store, SHARED_FILE, strlen(SHARED_FILE)) != 0)
         return false;
 
     snprintf(file, sizeof file, "%s.db", store + strlen(SHARED_FILE));
-    return access(file, F_OK) != 0;
+    snprintf(note, sizeof note, "%s.db.here", store + strlen(SHARED_FILE));
+    return access(file, F_OK) != 0 && access(note, F_OK) != 0;
 }
 
 /* A node that the config does not list is an outsider even on this machine; see check_store_is_free. */
@@ -307,20 +305,20 @@ static struct boot_outsider find_outsider(const struct start *s, const struct ho
         snprintf(found.cause, sizeof found.cause, "expect_nodes counts nodes that the config does not list");
 
     found.is_listed = remote != NULL;
-    found.is_store_accidental = *found.cause && is_store_accidental(s, host->store);
     return found;
 }
 
 /* Refuses the config's shared supervisors if an outsider would run its own copy of every shared child. A
- * listed node is sure to start them. Any other node may save nothing, so it causes a refusal only if the user
- * has not chosen the store. lua/dozor/cluster/outsiders.lua checks the supervisors that start later. */
+ * listed node is sure to start them. Any other node may save nothing, so it causes a refusal only if the file
+ * is new. lua/dozor/cluster/outsiders.lua checks the supervisors that start later. Returns
+ * `code` after a refusal, which is only a warning if that is 0. */
 static int check_store_is_reachable(const struct start *s, const char *store,
-                                    const struct boot_outsider *outsider)
+                                    const struct boot_outsider *outsider, int code)
 {
     char source[48];
     struct read r;
     uint32_t shared_count = 0;
-    bool is_unsafe = outsider->is_listed || outsider->is_store_accidental;
+    bool is_unsafe = outsider->is_listed || (*outsider->cause && is_store_new(store));
     read_init(&r, s->up->shared_supervisors.data, s->up->shared_supervisors.len);
     if (!is_unsafe || !s->up->shared_supervisors.data || read_array(&r, &shared_count) || !shared_count)
         return 0;
@@ -330,14 +328,19 @@ static int check_store_is_reachable(const struct start *s, const char *store,
     const char *at = strrchr(path, '@'), *shown = at ? at : path;
     int shown_len = (int)strcspn(shown, "=");
 
-    return cli_fail(EXIT_FAILED,
-                    "%s: %s: shared_supervisors need a store that all nodes can reach, but only this machine "
-                    "can see this one ('%s%.*s', %s), and %s; set host.store, --store or DOZOR_STORE to a "
-                    "postgresql:// URL%s",
-                    s->path, source_of(s, "store", source), at ? "..." : "", shown_len, shown,
-                    path == store ? "in memory" : "in a local directory", outsider->cause,
-                    outsider->is_listed ? ""
-                                        : ", or pass --store dozor-state if the other nodes save nothing");
+    char advice[STORE_MAX + 96] = "";
+    if (!outsider->is_listed)
+        snprintf(advice, sizeof advice,
+                 ", or run `dozor state keep --store %s%.*s.db` here if the other nodes save nothing",
+                 at ? "..." : "", shown_len, shown);
+
+    return cli_fail(code,
+                    "%s: %s%s: shared_supervisors need a store that all nodes can reach, but only this "
+                    "machine can see this one ('%s%.*s', %s), and %s; set host.store, --store or DOZOR_STORE "
+                    "to a postgresql:// URL%s",
+                    s->path, code ? "" : "warning: ", source_of(s, "store", source), at ? "..." : "",
+                    shown_len, shown, path == store ? "in memory" : "in a local directory", outsider->cause,
+                    advice);
 }
 
 /* A node that the config does not list belongs to another launch, which this one would join through the store. */
@@ -360,6 +363,32 @@ static int check_store_is_free(const struct start *s, const char *store)
     return code;
 }
 
+int node_config_check_store(const char *path, const struct up_settings *up)
+{
+    char variable[CLI_VARIABLE_MAX], option[] = "--store", value[STORE_MAX];
+    const char *given = cli_variable(option, variable);
+    snprintf(value, sizeof value, "%s", given ? given : "");
+
+    struct string_list options = {(char *[]){option, value}, given ? 2 : 0};
+    struct start start = {path, up, up->nodes, &options, .is_launched = false};
+    struct host_settings host;
+    node_config_host(&host, up, start.node);
+    if (given)
+        strcpy(host.store, value);
+
+    bool is_named = *host.store != '\0';
+    if (choose_store(&start, host.store))
+        return EXIT_FAILED;
+
+    struct boot_outsider outsider = find_outsider(&start, &host);
+    if (strcmp(host.store, "memory") == 0)
+        outsider = (struct boot_outsider){"no two nodes share it", .is_listed = true};
+
+    /* A deployment may still name a store. Beside unlisted nodes, the file may exist where the node runs. */
+    return check_store_is_reachable(&start, host.store, &outsider,
+                                    is_named && outsider.is_listed ? EXIT_FAILED : 0);
+}
+
 int node_config_check_launch(const char *path, struct up_settings *up, const struct string_list *options)
 {
     char checked[STORE_MAX] = "";
@@ -373,7 +402,7 @@ int node_config_check_launch(const char *path, struct up_settings *up, const str
             break;
 
         struct boot_outsider outsider = find_outsider(&start, &host);
-        code = check_store_is_reachable(&start, host.store, &outsider);
+        code = check_store_is_reachable(&start, host.store, &outsider, EXIT_FAILED);
         if (!code && strcmp(host.store, checked) != 0)
             code = check_store_is_free(&start, strcpy(checked, host.store));
     }
@@ -523,7 +552,7 @@ static int apply(struct run_settings *s, const char *path, struct up_settings *u
 
     struct boot_outsider outsider = find_outsider(&start, host);
     if (!start.is_launched) { /* otherwise the launcher has checked the store */
-        code = check_store_is_reachable(&start, host->store, &outsider);
+        code = check_store_is_reachable(&start, host->store, &outsider, EXIT_FAILED);
         code = code ? code : check_store_is_free(&start, host->store);
     }
     if (code)

@@ -23,6 +23,8 @@ void node_config_override(struct host_settings *host, const struct string_list *
  * NULL. */
 int node_config_check(const char *path, struct up_settings *up, const struct up_node *only,
                       enum secret_rule rule);
+/* For `dozor check`: reports a store that the first node would refuse, with DOZOR_STORE if that is set. */
+int node_config_check_store(const char *path, const struct up_settings *up);
 /* Checks that all nodes can start on this machine with these host options. */
 int node_config_check_launch(const char *path, struct up_settings *up, const struct string_list *options);
 /* Completes the settings, which contain the options, for the node that s->node names, and validates them.

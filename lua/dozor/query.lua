@@ -10,7 +10,9 @@ local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
 local history_pages = require "dozor.store.common.history_pages"
+local home_process = require "dozor.routing.home_process"
 local json = require "dozor.json"
+local one_file = require "dozor.store.one_file"
 local store_operations = require "dozor.store.common.operations"
 local paths = require "dozor.runtime.path"
 local query_fields = require "dozor.routing.query_fields"
@@ -133,12 +135,26 @@ end
 
 -- ---------------------------------------------------------------------------------------------- functions --
 
+--- Whether the cluster has no SQLite file yet, which a query must not create. Raises `store_unavailable` if
+--- the supervisor's saved state is, or may be, in a file that this node does not use.
+local function is_nothing_saved(query)
+  local root = paths.root_of(query.supervisor)
+  local left_behind = one_file.left_behind(root)
+  if left_behind then errors.raise("store_unavailable", left_behind) end
+  return home_process.is_nothing_saved(root, query.timeout_ms)
+end
+
+local function query_store(operation, query)
+  if is_nothing_saved(query) then return { rows = {}, count = 0 } end
+  return store.query(operation, query)
+end
+
 local function is_known(name, query)
   if shared_specs.get(name) or core.whereis_dest(name) then return true end
   if require("dozor.routing.shared_supervisor").find(name) then return true end
 
   local any_record = { supervisor = query.supervisor, where = {}, limit = 1, timeout_ms = query.timeout_ms }
-  local page = store.query("query", any_record)
+  local page = query_store("query", any_record)
   return not page or page.rows[1] ~= nil
 end
 
@@ -156,7 +172,7 @@ local function run_now(operation, name, query)
     query_fields.check_status_values(condition, name)
   end
 
-  local result = store.query(operation, query)
+  local result = query_store(operation, query)
   if not result then
     local text = ("the query of %s has not finished within %d ms"):format(name, query.timeout_ms)
     errors.raise("timeout", text, { timeout_ms = query.timeout_ms })
@@ -235,7 +251,10 @@ local function read_history(supervisor, id, query, options)
     errors.raise("timeout", text, { timeout_ms = query.timeout_ms })
   end
 
-  local rows, cursor = history_pages.read(read, options)
+  local rows, cursor = {}, nil
+  if not is_nothing_saved(query) then
+    rows, cursor = history_pages.read(read, options)
+  end
   if not rows[1] then check_known(supervisor, query) end
   return json.list(rows), cursor
 end

@@ -75,7 +75,7 @@ add_node() { # add_node NAME MACHINE FOLDER
   machine_of[$node]="$machine"
   id_of[$node]="$node@10.9.0.$machine:$port"
   program_of[$node]="$dozor"
-  if [[ $when == old,new || $when == "old-$node" ]]; then program_of[$node]="$OLD_DOZOR"; fi
+  if [[ $when == old,* || $when == "old-$node" ]]; then program_of[$node]="$OLD_DOZOR"; fi
 }
 
 # Leaves a dozor-state in the project, from a node that has never run the counter.
@@ -171,10 +171,9 @@ kill_node() { # kill_node NODE
 }
 
 has_logged() { grep -qE "$1" "$work"/node-?.log; }
-is_refused() { has_logged 'invalid_spec|invalid_config|shared_supervisors need'; }
-is_refused_after_restart() { has_logged 'invalid_spec|different stores|another store'; }
+is_refused() { has_logged 'invalid_spec|invalid_config|shared_supervisors need|cannot save state'; }
+is_refused_after_restart() { has_logged 'invalid_spec|different stores|another store|cannot save state'; }
 have_met_or_refused() { is_refused || has_logged 'node up'; }
-reports_different_stores() { [[ "$(on a "$dozor" status 2>&1)" == *stores_differ* ]]; }
 
 # --- the counter ---
 
@@ -208,7 +207,7 @@ raise_through() { # raise_through NODE
   echo "$step: $reply, through $1" >>"$work/replies.log"
   [[ $count =~ ^[0-9]+$ ]] || fail "$step, the reply has no count: $reply"
 
-  [[ $count -gt $acknowledged || $want == loud ]] || fail "$step, change $((acknowledged + 1)) has got the number $count"
+  [[ $count -gt $acknowledged ]] || fail "$step, change $((acknowledged + 1)) has got the number $count"
   acknowledged="$count" has_reply=yes
   [ -z "$node_id" ] || counter_node="${node_id%%@*}"
 }
@@ -260,12 +259,10 @@ pass() {
   exit 0
 }
 
-# Nodes that cannot reach each other may each begin a counter of their own. In a loud row they must, or nothing is reported.
+# Nodes that cannot reach each other must not each begin a counter of their own.
 raise_while_apart() {
-  local watch_s="$WATCH_START_S"
-  [ "$want" != loud ] || watch_s="$LIMIT_S"
   begin_step "before the nodes meet"
-  wait_until "$watch_s" paced all_reply
+  wait_until "$WATCH_START_S" paced all_reply
 
   plug_in
   wait_until "$WATCH_S" have_met_or_refused
@@ -297,6 +294,19 @@ upgrade_cluster() {
   await_reply "$WATCH_START_S" is_refused
 }
 
+# Restarts the nodes one by one with a program, in the order that the row names.
+roll_cluster() { # roll_cluster PROGRAM
+  local node
+  for node in $(fold -w 1 <<<"${when#old,}"); do
+    kill "${pid_of[$node]}" && wait "${pid_of[$node]}"
+    program_of[$node]="$1"
+    launch "$node" first
+
+    begin_step "after the restart of $node with $1"
+    wait_until "$LIMIT_S" paced raise_through "$node" || fail "$step, the counter does not reply"
+  done
+}
+
 # The counter may move while its node is down, but only with its state.
 restart_node() { # restart_node NODE
   local watch_s="$WATCH_START_S"
@@ -318,11 +328,10 @@ run_row() { # run_row NUMBER COLUMN...
   set_up
   start_cluster
 
-  if [ "$want" = loud ]; then
-    wait_until "$LIMIT_S" paced reports_different_stores || fail "the status does not report stores_differ"
-    pass reported
-  fi
-  [ "$when" != old,new ] || upgrade_cluster
+  case "$when" in
+    old,new) upgrade_cluster ;;
+    old,*) roll_cluster "$dozor" && roll_cluster "$OLD_DOZOR" && roll_cluster "$dozor" ;;
+  esac
 
   victim="$counter_node"
   is_running "$victim" || victim=a

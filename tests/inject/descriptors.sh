@@ -13,7 +13,8 @@ PARTS=(postgres sqlite reload postgres_again
   sql server lost_worker program_again
   module behavior compute http
   zone shutdown commands program
-  snapshot store_file child_broadcast child_compute)
+  snapshot store_file child_broadcast child_compute
+  file_notes)
 [ $# -gt 1 ] && PARTS=("${@:2}")
 LIMIT=256 MOST_FREE=100 PARTS_AT_ONCE=4
 

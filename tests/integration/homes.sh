@@ -2,61 +2,7 @@
 # homes.sh DOZOR - a durable child starts only on a store that has its record, and shared supervisors refuse an SQLite file that
 # other nodes cannot use. Each node runs in a folder of its own, unless a test says otherwise. $POSTGRES is a database.
 dozor="$1"
-source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
-cd "$work" || exit 1
-export XDG_RUNTIME_DIR="$work" DOZOR_WORKERS=2 DOZOR_SPIN_US=0 DOZOR_SECRET_FILE="$work/secret"
-(umask 077 && printf '%032d' 7 >secret)
-
-write project/behaviors/sum.lua <<'LUA'
-return {
-  durable = { "n" },
-  init = function() return { n = 0 } end,
-  handle_call = function(add, state)
-    state.n = state.n + add
-    return ("%d on %s"):format(state.n, require("dozor").node():match "^[^@]*")
-  end,
-}
-LUA
-write project/behaviors/last.lua <<'LUA'
-return function(nodes)
-  table.sort(nodes, function(p, q) return p.id > q.id end)
-  return nodes[1].id
-end
-LUA
-
-declare -A pids
-
-# new_cluster CHILDREN: writes the config of the nodes a, b and c. The root `top` runs on a, and b and c have the role "back".
-new_cluster() {
-  port=$(free_port 3)
-  rm -rf a b c ./*.log
-  write project/cluster.lua <<LUA
-local function node(name, i)
-  return { id = name .. "@127.0.0.1:" .. $port + i, attributes = { name = name, role = i > 0 and "back" or "front" } }
-end
-local function sum(id, selector) return { id = id, behavior = "sum", node_selector = selector } end
-return { nodes = { node("a", 0), node("b", 1), node("c", 2) }, supervisors = { { name = "top", children = { $1 } } } }
-LUA
-  for folder in a b c; do cp -r project "$folder"; done
-}
-
-# launch NODE FOLDER [OPTION...]
-launch() {
-  start "$1" env -C "$2" "$dozor" up --node "$1" "${@:3}" cluster.lua
-  pids[$1]=$started
-}
-launch_apart() { for node in c b a; do launch "$node" "$node"; done; }
-crash() { { kill -9 "${pids[$1]}" && wait "${pids[$1]}"; } 2>/dev/null; }
-stop_all() { kill "${pids[@]}" && wait "${pids[@]}"; }
-answers() { [[ "$("$dozor" call "$1" 0 2>/dev/null)" == *"$2"* ]]; }
-await_answer() { wait_until answers "$1" "$2" || fail "$1 does not answer $2"; }
-prints() { [[ "$("$dozor" "${@:2}" 2>/dev/null)" == *"$1"* ]]; }
-await_pending() { wait_until prints pending tree top || fail "the child is not pending"; }
-add() {
-  await_answer "$1" "0 on $3"
-  run 0 "$dozor" call "$1" "$2"
-  expect out "$2 on $3"
-}
+source "$(dirname "${BASH_SOURCE[0]}")/homes_lib.sh"
 
 # --- durable children ---
 
@@ -119,7 +65,7 @@ LUA
   add top/y 5 c
 }
 
-where_pins_a_child_if_it_matches_only_one_listed_node() {
+where_that_avoids_the_roots_node_gets_the_file() {
   new_cluster 'sum("x", { where = { name = "c" } })'
   launch_apart
   add top/x 500 c
@@ -137,11 +83,12 @@ where_pins_a_child_if_it_matches_only_one_listed_node() {
   await_answer top/x "500 on c"
 }
 
-where_that_also_matches_a_node_that_is_down_pins_nothing() {
+where_does_not_pin_a_child_to_a_second_file() {
   new_cluster '{ id = "probe", behavior = "cache", node_selector = { node = "b" } }'
+  keep a && keep b
   launch b b && launch a a --expect-nodes 2
   wait_until prints "running on b" tree top || fail "b does not accept children"
-  echo 'dozor.supervisor.start_child("top", { id = "x", behavior = "sum", node_selector = { where = { role = "back" } } })' |
+  echo 'dozor.supervisor.start_child("top", { id = "x", behavior = "sum", node_selector = { where = { name = "b" } } })' |
     run 1 "$dozor" shell --node a
   expect b "without its saved state"
 }
@@ -153,6 +100,7 @@ child_stays_on_the_only_file_that_has_its_record() {
   stop_all
 
   sed -i 's/{ node = "c" }/"last"/' {a,b,c}/cluster.lua
+  keep a
   launch_apart
   await_answer top/x "500 on c"
   expect c "stays on this node, because its saved state is here"
@@ -168,7 +116,7 @@ root_without_the_database_does_not_take_the_child_of_a_lost_node() {
   add top/x 500 c
   crash c
   await_pending
-  expect a "does not use the store of c@"
+  expect a "uses PostgreSQL; give this node the same store"
   expect b "does not use the store of c@"
 
   launch c c --store "$POSTGRES" --store-prefix lost
@@ -179,6 +127,7 @@ shared_supervisor_does_not_make_the_file_the_home_of_an_ordinary_root() {
   new_cluster 'sum("x", "last")'
   sed -i "s/ supervisors = / shared_supervisors = { { name = 'idle', child_template = { behavior = 'sum' } } },&/" a/cluster.lua
   sed -i 's/node("b", 1), //' {a,c}/cluster.lua
+  keep a
   launch c c --store "$POSTGRES" --store-prefix mixed && launch a a
   wait_until prints "running on c" tree top || fail "x does not start on c"
   crash c
@@ -189,7 +138,8 @@ shared_supervisor_does_not_make_the_file_the_home_of_an_ordinary_root() {
 shared_tree_that_is_added_beside_a_database_uses_the_file() {
   new_cluster '{ id = "probe", behavior = "cache", node_selector = { node = "c" } }'
   sed -i 's/node("b", 1), //' {a,c}/cluster.lua
-  launch c c --store "$POSTGRES" --store-prefix added && launch a a --store dozor-state
+  keep a
+  launch c c --store "$POSTGRES" --store-prefix added && launch a a
   wait_until prints "running on c" tree top || fail "c does not accept children"
   echo 'dozor.supervisor.start_child("top", { id = "x", behavior = "sum", node_selector = { node = "a" } })' |
     run 0 "$dozor" shell --node a
@@ -271,6 +221,7 @@ idle_client_on_a_database_does_not_keep_a_shared_tree_from_moving() {
 
 children_pinned_to_two_files_are_reported_and_make_a_backup_incomplete() {
   new_cluster 'sum("x", { node = "a" }), sum("y", { node = "b" })'
+  keep a && keep b
   launch_apart
   wait_until prints "need one PostgreSQL database" status || fail "the status does not name PostgreSQL"
   wait_until grep -q "give all nodes one PostgreSQL database" a.log b.log || fail "no log names PostgreSQL"
@@ -282,53 +233,28 @@ children_pinned_to_two_files_are_reported_and_make_a_backup_incomplete() {
 
 # --- shared supervisors ---
 
-# new_server: writes the config of one node. Variables select its shared supervisor, its script and another listed node.
-new_server() {
-  port=$(free_port 2)
-  rm -rf a && cp -r project a
-  write a/cluster.lua <<LUA
-local config = { nodes = { { id = "a@127.0.0.1:$port", script = os.getenv "SCRIPT" } } }
-if os.getenv "LISTED" then config.nodes[2] = { id = "b@192.0.2.1:4369" } end
-local discovery = { id = "dns", behavior = "dns_discovery", args = { { name = "127.0.0.1" } } }
-if os.getenv "DISCOVERY" then config.nodes[1].supervisors = { { children = { discovery } } } end
-if not os.getenv "SCRIPT" then config.shared_supervisors = { { name = "bank", child_template = { behavior = "sum" } } } end
-return config
-LUA
-}
-refuses() {
-  run 1 env -C a "$dozor" up "${@:2}" cluster.lua
-  expect err "$1"
-  expect err "postgresql://"
-  [ ! -e a/dozor-state/cluster.db ] || fail "the refused node has created its store"
-}
-serves() {
-  launch a a "${@:2}"
-  await_answer bank/x "$1 on a"
-  run 0 "$dozor" call bank/x 1
-  kill "${pids[a]}" && wait "${pids[a]}"
-}
-
-default_store_is_not_created_for_unlisted_nodes_but_an_existing_one_serves() {
+store_is_not_created_for_unlisted_nodes_but_an_existing_one_serves() {
   new_server
   local seed="b@127.0.0.1:$((port + 1))"
   refuses "does not list the seed $seed" --node a --seeds "$seed"
-  expect err "--store dozor-state"
+  expect err "dozor state keep --store dozor-state/cluster.db"
+  refuses "does not list the seed $seed" --node a --seeds "$seed" --store dozor-state
   refuses "expect_nodes counts nodes" --node a --expect-nodes 2
   refuses "expect_nodes counts nodes" --expect-nodes 2
 
-  serves 0 --seeds "$seed" --store dozor-state
+  keep a
+  serves 0 --seeds "$seed"
+  rm a/dozor-state/cluster.db.here # as in a store of 1.1
   serves 1 --seeds "$seed"
-  expect a "the shared supervisors use a local file"
-  serves 2
-  ! says a "local file" || fail "a lone node warns"
 }
 
-script_may_not_create_the_default_store_if_another_machine_is_listed() {
+script_may_not_create_the_store_if_another_machine_is_listed() {
   new_server
   write a/share.lua <<<'require("dozor").supervisor.start_shared { name = "bank", child_template = { behavior = "sum" } }'
   export SCRIPT=share.lua LISTED=1
   refuses "b@192.0.2.1:4369 is on another machine" --node a
-  serves 0 --store dozor-state
+  keep a
+  serves 0
 }
 
 reload_may_not_add_a_shared_supervisor_if_another_machine_is_listed() {
@@ -371,8 +297,8 @@ run_tests \
   child_fails_over_between_nodes_that_open_one_file_but_not_to_a_copy \
   drained_root_still_tells_the_others_that_they_share_its_file \
   first_durable_children_of_a_node_start_during_an_outage \
-  where_pins_a_child_if_it_matches_only_one_listed_node \
-  where_that_also_matches_a_node_that_is_down_pins_nothing \
+  where_that_avoids_the_roots_node_gets_the_file \
+  where_does_not_pin_a_child_to_a_second_file \
   child_stays_on_the_only_file_that_has_its_record \
   root_without_the_database_does_not_take_the_child_of_a_lost_node \
   shared_supervisor_does_not_make_the_file_the_home_of_an_ordinary_root \
@@ -383,8 +309,8 @@ run_tests \
   peer_that_returns_with_a_database_does_not_take_a_child_from_the_file \
   idle_client_on_a_database_does_not_keep_a_shared_tree_from_moving \
   children_pinned_to_two_files_are_reported_and_make_a_backup_incomplete \
-  default_store_is_not_created_for_unlisted_nodes_but_an_existing_one_serves \
-  script_may_not_create_the_default_store_if_another_machine_is_listed \
+  store_is_not_created_for_unlisted_nodes_but_an_existing_one_serves \
+  script_may_not_create_the_store_if_another_machine_is_listed \
   reload_may_not_add_a_shared_supervisor_if_another_machine_is_listed \
   users_own_behaviour_may_be_named_dns_discovery \
   discovery_and_shared_supervisors_exclude_each_other_in_either_order

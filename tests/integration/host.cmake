@@ -46,6 +46,8 @@ dz_test(integration/store_versions_postgres LABELS release_only COST 50 COMMAND 
 dz_test(integration/homes LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/homes.sh ${dozor})
 dz_test(integration/queue_postgres LABELS release_only COST 50 COMMAND ${with_postgres} bash ${here}/queue_postgres.sh ${dozor})
 dz_test(integration/cold_start LABELS release_only COST 50 COMMAND bash ${here}/cold_start.sh ${dozor})
+dz_test(integration/one_file LABELS release_only COST 50 COMMAND bash ${here}/one_file.sh ${dozor})
+dz_test(integration/one_file_race LABELS release_only COST 20 COMMAND bash ${here}/one_file_race.sh ${dozor} 6)
 dz_test(integration/start_order LABELS release_only COST 20 COMMAND bash ${here}/start_order.sh ${dozor})
 dz_test(integration/reload_checks LABELS release_only COST 60 COMMAND ${with_postgres} bash ${here}/reload_checks.sh ${dozor})
 dz_test(integration/reload_config LABELS release_only COST 60 COMMAND bash ${here}/reload_config.sh ${dozor})

@@ -312,6 +312,7 @@ is_ready_alone() {
 
 any_node_of_a_config_becomes_ready_without_the_first() {
   is_ready_alone "host = { store = 'alone' }"
+  run 0 "$dozor" state keep --store "$work/alone" # a new store would need the first node
   is_ready_alone "host = { store = 'alone' }, shared_supervisors = { { name = 'jobs', child_template = { behavior = 'step' } } }"
 }
 

@@ -583,19 +583,19 @@ waits_for_turn() { [[ "$(ls -l "/proc/$(agent_of "$1")/fd" 2>&1)" == *.db.turn* 
 
 shared_file_being_created_is_not_mistaken_for_a_truncated_one() {
   export XDG_RUNTIME_DIR="$work/run"
-  mkdir -p "$XDG_RUNTIME_DIR"
-  run 0 "$dozor" run --store "shared:$work/made" "$work/count.lua" 1
-  mv "$work/made.db" "$work/whole"
-  : >"$work/made.db"
-  exec 9<"$work/made.db.turn"
+  mkdir -p "$XDG_RUNTIME_DIR" "$work/creating"
+  run 0 "$dozor" run --store "shared:$work/creating/made" "$work/count.lua" 1
+  mv "$work/creating/made.db" "$work/whole"
+  : >"$work/creating/made.db"
+  exec 9<"$work/creating/made.db.turn"
   flock 9
-  start second bash -c 'exec "$@" 9<&-' - "$dozor" run --store "shared:$work/made" "$work/count.lua" 1
+  start second bash -c 'exec "$@" 9<&-' - "$dozor" run --store "shared:$work/creating/made" "$work/count.lua" 1
   wait_until 10 waits_for_turn "$started" || fail "it does not wait for the other node"
   wait_until 20 says second "the store has not been opened yet" || fail "the log does not say what it waits for"
   run 0 "$dozor" status --node "local-$started"
   expect out node_starting
   expect out "has not been opened yet"
-  cp "$work/whole" "$work/made.db"
+  cp "$work/whole" "$work/creating/made.db"
   flock -u 9
   wait_until 10 says second "answer 2" || fail "it does not go on"
 }

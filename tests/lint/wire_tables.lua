@@ -20,7 +20,7 @@ local LOCAL = {
   coordinator = [[
     activation_exits add_router await_lost_leases await_starts begin_update check check_added count_restarts create_record
     describe describe_unit detailed_status edit_messages end_update failed_starts failing grant grant_unit hold_lease
-    is_registered is_starting_shared keep_ms missing note_holder note_reload open_update probe_routes remove_listed route
+    is_registered is_starting_shared keep_ms missing note_reload open_update probe_routes remove_listed route
     save_eagerly start_shared stop_removed take_update unit update_step watch_activation watch_route watch_supervisor whereis
   ]],
   query = "contains_any copy_stored times_of",
@@ -30,7 +30,7 @@ local LOCAL = {
 local TYPES = [[
   control.QueryCall control.QueryReply durable.IdentifiedRequest groups.All groups.Change planned.Change
   planned.Command planned.DirectorReply planned.Update reload.Reply reload.Request routing.HomeQuestion routing.HomeReply
-  durable.ActivationRequest groups.Credit runtime.Activity
+  durable.ActivationRequest groups.Credit runtime.Activity routing.FileQuestion store.FileFacts
 ]]
 
 local REQUEST_FILES = "coordinator/claims.lua coordinator/directory.lua coordinator/mover.lua coordinator/units.lua"
@@ -59,7 +59,9 @@ local BUILDERS = {
   ["query.history_page"] = "store/common/history_pages.lua",
   ["query.summary"] = "inspect/queries/summary.lua",
   ["reload.ShownStep"] = "reload/fields.lua",
+  ["routing.HomeQuestion"] = "durable/home.lua",
   ["runtime.Activity"] = "../../core/vm/hooks/activity.c",
+  ["store.FileFacts"] = "routing/home_process.lua",
   ["store.ListedMessage"] = "inspect/messages.lua",
   ["store.OldSnapshot"] = "health/work.lua",
   ["store.QueueTotals"] = "health/work.lua",

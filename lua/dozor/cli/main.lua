@@ -162,7 +162,7 @@ local function run(command, typed, folder)
   if on_store and options.json then refuse("--json is not valid with `dozor state " .. words[1] .. "`") end
   if on_store then return on_store(words, options) end
   if command.name == "state" and (options.store or options.prefix) then
-    refuse "--store and --store-prefix are valid only with `dozor state restore` and `schema`"
+    refuse "--store and --store-prefix are valid only with `dozor state restore`, `keep` and `schema`"
   end
 
   if command.prepare then command.prepare(words, options) end

@@ -314,6 +314,18 @@ local function check_args(child, field, node)
   report(problem.is_certain and "child_error" or "warning", field .. "." .. problem.field, problem.text)
 end
 
+--- Reports what cluster/outsiders.lua would refuse. A deployment may still name a store.
+local function check_discovery(field)
+  local config = request.config
+  local own = list(list(list(config.nodes)[1]).host).store
+  local store = os.getenv "DOZOR_STORE" or own or list(config.host).store or ""
+  if not list(config.shared_supervisors)[1] or tostring(store):find "://" then return end
+
+  local text = "shared_supervisors need a store that all nodes can reach, and dns_discovery finds nodes that "
+    .. "the config does not list; set host.store, --store or DOZOR_STORE to a postgresql:// URL"
+  report(store == "" and "warning" or "child_error", field, text)
+end
+
 local check_spec, walk
 
 --- Checks what a child names. `hosts` are the nodes that can run it, and `is_placed` is true if its selector
@@ -341,6 +353,8 @@ local function check_child(child, field, scope, hosts, is_placed)
     node_files.has_unseen_code = true
     return
   end
+
+  if name == "dns_discovery" and not node_files.is_found(name) then check_discovery(field) end
 
   -- A server or a pool runs the behaviour that its options name. A server needs it only for a connection.
   local options = list(list(child.args)[1])

@@ -1,8 +1,9 @@
---- store.lua - the subcommands of `dozor state` that work on a store while its hosts are stopped. Each
+--- store.lua - the subcommands of `dozor state` that work on a store without asking a host. Each
 --- function takes the command's words and options, and returns the exit code.
 
 local luv = require "luv"
 local files = require "dozor.store.sqlite.files"
+local notes = require "dozor.store.sqlite.notes"
 local postgres = require "dozor.store.postgres.engine"
 local postgres_admin = require "dozor.store.postgres.admin"
 
@@ -65,6 +66,11 @@ local function restore_to_postgres(file, options)
   if not ok then error(err, 0) end
 end
 
+local function write_note(path, text)
+  local err = notes.write(path, text)
+  if err then refuse("cannot write %s: %s", path, err) end
+end
+
 function M.restore(words, options)
   local backup = words[2] or refuse "missing backup file; usage: dozor state restore FILE [--store WHERE]"
   refuse_extra(words[3])
@@ -78,9 +84,28 @@ function M.restore(words, options)
   local path = file_of(options.store or "dozor-state")
   luv.fs_mkdir(path:match "^(.*)/" or ".", 448) -- rwx for the owner
   local aside = attempt("nothing was restored", files.restore, backup, path)
+  write_note(path .. ".here", notes.OPENED) -- a backup without records counts too
+  os.remove(path .. ".unused")
 
   print(("restored %s from %s"):format(path, backup))
   if aside then print("the previous records were saved in " .. aside) end
+  return 0
+end
+
+--- Makes a file the cluster's store (store/one_file.lua), whether or not it exists and its node is running.
+function M.keep(words, options)
+  refuse_extra(words[2])
+  local where = options.store or "dozor-state"
+  if where:find "://" or where == "memory" then
+    refuse "`dozor state keep` applies only to an SQLite store"
+  end
+
+  local path = where:find "%.db$" and where or where .. "/cluster.db"
+  luv.fs_mkdir(path:match "^(.*)/" or ".", 448) -- rwx for the owner
+  write_note(path .. ".here", luv.fs_stat(path) and notes.OPENED or "")
+  if notes.read(path .. ".unused") then write_note(path .. ".unused", "") end
+
+  print(path .. " is the cluster's store; do not run this command on another machine")
   return 0
 end
 

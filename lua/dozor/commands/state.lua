@@ -444,7 +444,7 @@ end
 function M.state(client)
   local action = actions[client.words[1]]
   if not action then
-    local names = "ls | show | mv | forget | adopt | upgrade | backup | restore | schema"
+    local names = "ls | show | mv | forget | adopt | upgrade | backup | restore | keep | schema"
     serve.refuse("unknown subcommand; usage: dozor state " .. names)
   end
   if client.words[1] ~= "ls" and not client.words[2] then

@@ -245,7 +245,6 @@ function immediate.greet(profile)
   return peers.own_profile()
 end
 
-immediate.note_holder = lease_driver.note_foreign_holder
 immediate.lease_ended = lease_driver.on_reported_end
 immediate.found_abandoned = losses.found
 waiting.report_loss = losses.report

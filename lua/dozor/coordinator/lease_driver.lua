@@ -769,12 +769,6 @@ function M.start()
   end)
 end
 
---- Notes a peer that holds a lease in another store, unless this node has begun to hold one itself.
----@param holder { node: string, store: string }
-function M.note_foreign_holder(holder)
-  if phase == "unused" then foreign_peer = holder end
-end
-
 --- Ends the lease for good, so that other nodes need not wait for it to expire, and waits briefly for the
 --- store. All activations must have exited.
 function M.stop()

@@ -7,8 +7,10 @@ local claims = require "dozor.coordinator.claims"
 local store = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
 local eager_saves = require "dozor.coordinator.eager_saves"
+local home_process = require "dozor.routing.home_process"
 local lease_driver = require "dozor.coordinator.lease_driver"
 local lifecycle = require "dozor.coordinator.lifecycle"
+local one_file = require "dozor.store.one_file"
 local pauses = require "dozor.coordinator.pauses"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
@@ -17,6 +19,7 @@ local tasks = require "dozor.runtime.tasks"
 local M = {}
 
 local STORE_CHECK_MS = 250
+local FILE_CHECK_MS = 1000
 local STOP_MS = 5000
 local me = peers.me
 
@@ -25,6 +28,7 @@ local me = peers.me
 
 local by_monitor = {} ---@type table<any, dozor.coordinator.ProcessClaim>
 local is_awaiting_store = false
+local is_awaiting_file = false
 
 --- Asks this node's supervisors to start their pending children now.
 function M.retry_pending()
@@ -51,6 +55,21 @@ local function fail_unavailable(cause)
   fail("store_unavailable", cause)
 end
 
+--- `dozor state keep`, or another node of this folder, may create the file at any time, and tells nobody.
+local function retry_when_file_is_here()
+  repeat
+    process.sleep(FILE_CHECK_MS)
+  until one_file.is_here()
+  M.retry_pending()
+end
+
+--- The error is `declined`, because another node may be able to run the child.
+local function fail_without_file(cause)
+  if not is_awaiting_file then tasks.start(retry_when_file_is_here) end
+  is_awaiting_file = true
+  error({ code = "store_unavailable", message = cause, field = "store", declined = true }, 0)
+end
+
 local function fail_owned(key, owner)
   fail("owned_elsewhere", ("the store record of %s is owned by %s"):format(key, owner))
 end
@@ -65,6 +84,10 @@ end
 --- Waits until this node has a valid lease, and returns it. Raises `store_unavailable`.
 ---@return integer
 function M.await_lease()
+  home_process.await_claims()
+  local obstacle = one_file.obstacle()
+  if obstacle then fail_without_file(obstacle) end
+
   lease_driver.start()
   while not me.is_ready do
     wait_for_store(peers.changed)

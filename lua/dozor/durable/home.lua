@@ -1,23 +1,25 @@
 --- home.lua - keeps a durable process that is not a unit from starting on a store that lacks its record.
 ---
---- A child's *home* is the store of its root supervisor's node (routing/home_process.lua). A child that
---- starts only at home finds its record on every node. On any other store, the child must be *pinned*, so
---- that it never starts on another node. A node on PostgreSQL always counts as being at home.
+--- Under `dozor up` on SQLite, only the nodes of the folder with the cluster's one file start such a process
+--- (store/one_file.lua). An operator or an older version may have left a second file, so the node of the
+--- child's root supervisor must accept the file as the child's *home*. On any other store, the child must be
+--- *pinned*, so that it never starts on another node. A node on PostgreSQL always counts as being at home.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
 local store = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
 local errors = require "dozor.runtime.errors"
-local expected_nodes = require "dozor.routing.expected_nodes"
 local home_process = require "dozor.routing.home_process"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
+local one_file = require "dozor.store.one_file"
 local outsiders = require "dozor.cluster.outsiders"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local core_request = require "dozor.runtime.request"
 local runtime_settings = require "dozor.runtime.settings"
+local shared_supervisor = require "dozor.routing.shared_supervisor"
 local users = require "dozor.store.sqlite.users"
 local util = require "dozor.runtime.util"
 
@@ -30,8 +32,7 @@ local WAYS_OUT = "give all nodes one store (postgresql://...) and move any saved
 ---@alias dozor.durable.Step { path: string, sup: dozor.Pid }
 
 local last_at_home -- the last supervisor whose children were found to be at home on this node
-local first_config -- the config with which this node has started
-local has_warned = false
+local is_logged = {} -- the set of the refusals that this worker has logged
 
 --- Returns the step of the supervisor of `step`, or nil if that supervisor is the root.
 ---@param step dozor.durable.Step
@@ -51,36 +52,20 @@ end
 
 -- ------------------------------------------------------------------------------------------------ pinning --
 
---- Returns the config's nodes, each with the attributes that the config gives it.
-local function configured_nodes()
-  first_config = first_config or core.unpack(core.unpack(core.configured_start).origin).config
-  local config = (runtime_settings.get "reloaded_config" or { value = first_config }).value
+local function pin_of(step) return core_request.call(step.sup, core_request.PIN_OF, paths.last(step.path)) end
 
-  local nodes = {}
-  for i, node in ipairs(config.nodes) do
-    nodes[i] = { id = node.id, attributes = node.attributes or (config.cluster or {}).attributes }
-  end
-  return nodes
-end
-
---- Whether the child has a `where` that matches this node in the config, and no other node that is listed or
---- connected. A config that does not list the root's node says nothing about the nodes that are down.
+--- Whether the child's selector, or that of a supervisor that it follows, keeps it off a node.
 ---@param step dozor.durable.Step
----@param root_node string
-local function is_only_match(step, root_node)
-  if not util.contains(expected_nodes.listed(), root_node) then return false end
-
-  -- This node's connected entry is left out. Its attributes may come from options, which would say nothing
-  -- about the options of the other nodes.
-  local nodes = configured_nodes()
-  for _, node in ipairs(cluster.nodes()) do
-    if node.id ~= core.node() then table.insert(nodes, { id = node.id, attributes = node.attributes }) end
-  end
+local function avoids(step, node)
+  local pinned_to = pin_of(step)
+  local above = pinned_to == "supervisor" and step_above(step)
+  if above then return avoids(above, node) end
+  if pinned_to ~= "none" then return node ~= core.node() end
 
   -- A supervisor on a node of 1.0.0 refuses the request.
-  local request = { id = paths.last(step.path), nodes = nodes }
+  local request = { id = paths.last(step.path), nodes = cluster.nodes() }
   local ok, ids = pcall(core_request.call, step.sup, core_request.MATCH_WHERE, request)
-  return ok and #ids == 1 and ids[1] == core.node()
+  return ok and ids[1] ~= nil and not util.contains(ids, node)
 end
 
 local function pin(step) core_request.call(step.sup, core_request.PIN_CHILD, paths.last(step.path)) end
@@ -89,13 +74,12 @@ local function pin(step) core_request.call(step.sup, core_request.PIN_CHILD, pat
 --- supervisor does is pinned only if that supervisor can be pinned too, and so on up to the root. Returns
 --- false if the child could start on another node.
 ---@param step dozor.durable.Step
----@param root_node? string if given, a `where` can pin the child too
-local function pin_by_selector(step, root_node)
-  local pinned_to = core_request.call(step.sup, core_request.PIN_OF, paths.last(step.path))
-  if pinned_to == "none" and not (root_node and is_only_match(step, root_node)) then return false end
+local function pin_by_selector(step)
+  local pinned_to = pin_of(step)
+  if pinned_to == "none" then return false end
 
   local above = pinned_to == "supervisor" and step_above(step)
-  if above and not pin_by_selector(above, root_node) then return false end
+  if above and not pin_by_selector(above) then return false end
 
   pin(step)
   return true
@@ -119,35 +103,23 @@ local function open_file()
   return reply and reply.id or error(err, 0)
 end
 
-local function send_question(root_node, root)
-  local store_id = root_node ~= core.node() and open_file() or nil
-  return home_process.ask(root_node, { node = core.node(), store_id = store_id, root = root })
-end
-
---- Returns what the root's node says about this node's file. A failure is not the child's, so this node then
---- declines the start, and no restart is counted.
----@param path? string a child's path; without it, the reply applies to all ordinary roots of that node
+--- Returns what the root's node says about this node's file. Asks each run of that node only until it accepts
+--- the file, so that later starts do not depend on it.
 ---@return dozor.routing.HomeReply
-local function ask_root(root_node, path)
-  local ok, result = pcall(send_question, root_node, path and paths.unescape(paths.root_of(path)))
-  if not ok then error(util.merge({ declined = true }, errors.as_table(result)), 0) end
-  return result
+local function ask_root(root_node)
+  local setting = ("home %s %.0f"):format(root_node, (cluster.node(root_node) or {}).incarnation or 0)
+  if runtime_settings.fixed(setting) then return { is_home = true } end
+
+  local store_id = root_node ~= core.node() and open_file() or nil
+  local reply = home_process.ask(root_node, { node = core.node(), store_id = store_id, has_file = true })
+  if reply.is_home then runtime_settings.fixed(setting, function() return true end) end
+  return reply
 end
 
---- Like `ask_root`, but asks each run of that node only once, so that later starts do not depend on it. Only
---- if the file is not the home of the ordinary roots, and the child may be in a shared tree, it asks again.
-local function ask_root_once(root_node, path)
-  local incarnation = (cluster.node(root_node) or {}).incarnation or 0
-  local setting = ("home %s %.0f"):format(root_node, incarnation)
-  local reply = runtime_settings.fixed(setting, function() return ask_root(root_node) end)
-  if reply.is_home then return reply end
-
-  -- The root's node may have had no shared supervisor yet when it gave the first reply.
-  local may_be_shared = reply.depends_on_root or outsiders.shares_local_file()
-  return may_be_shared and ask_root(root_node, path) or reply
+--- The home of a shared tree is the store in which it holds its claim.
+local function is_in_shared_tree(step)
+  return outsiders.shares_local_file() and shared_supervisor.find(paths.unescape(paths.root_of(step.path)))
 end
-
-local function has_record_here(key) return store.may_exist() and (store.call("read", key) or {}).value end
 
 --- Whether the home has a record, according to the first of its nodes that can read it.
 ---@param home_nodes string[]?
@@ -166,6 +138,11 @@ local function describe_home(reply)
   return "the store of " .. table.concat(reply.home_nodes, " and ")
 end
 
+local function describe_refusal(reply)
+  local text = "the child could start on %s without its saved state, because that node does not use %s; %s"
+  return text:format(core.node(), describe_home(reply), WAYS_OUT)
+end
+
 local SAVED_TWICE = {
   present = "the child has saved state both in the file of %s and in %s, and only the latter is used; %s",
   unknown = "the child has saved state in the file of %s, but may have newer state in %s, which cannot be "
@@ -175,41 +152,66 @@ local SAVED_TWICE = {
 --- Decides about a child that is neither at home nor pinned by its selector. If only this node's file has its
 --- record, the child is pinned here. Version 1.0.0 has left such records, and so does a root's node that is
 --- given the wrong store. Otherwise returns why the child must not start here.
----
---- A refusal is logged here, because the supervisor reports nothing if another node takes the child.
 ---@return string? refusal
-local function pin_by_record(step, root_node, first_reply)
-  local fields = { child = step.path, code = "invalid_spec" }
-
-  if not has_record_here(step.path) then
-    local text = "the child could start on %s without its saved state, because that node does not use %s; %s"
-    local refusal = text:format(core.node(), describe_home(first_reply), WAYS_OUT)
-    if not has_warned then log.warn(refusal, fields) end -- once, because it applies to any number of children
-    has_warned = true
-    return refusal
-  end
-
-  -- The first reply may be out of date: the home may have been created since, or have other nodes.
-  local reply = ask_root(root_node, step.path)
-  if reply.is_home then return nil end
+local function pin_by_record(step, reply)
+  if not (store.call("read", step.path) or {}).value then return describe_refusal(reply) end
 
   local home, record = describe_home(reply), record_at_home(reply.home_nodes, step.path)
-  if record ~= "absent" then
-    local refusal = SAVED_TWICE[record]:format(core.node(), home, WAYS_OUT)
-    log.warn(refusal, fields)
-    return refusal
-  end
+  if record ~= "absent" then return SAVED_TWICE[record]:format(core.node(), home, WAYS_OUT) end
 
   local text = "a durable child stays on this node, because its saved state is here and not in %s; %s"
   log.warn(text:format(home, WAYS_OUT), { child = step.path })
   pin_with_supervisors(step)
 end
 
+--- Tries to make this node's folder the one with the cluster's file. That is left to the root's node if the
+--- child can run there, because the root's other children may have to.
+---@return string? refusal nil also if the child must wait for the file; its claim then makes it pending
+---@return string? holder the node that has the store, if it is known
+local function find_file(step, root_node)
+  local root = paths.root_of(step.path)
+  if root_node ~= core.node() and not avoids(step, root_node) then
+    local reply = home_process.request_file(root_node, root)
+    if not reply then return nil end
+    if not reply.is_home then return describe_refusal(reply), reply.home_nodes and reply.home_nodes[1] end
+  end
+
+  local objection = home_process.begin_claim(root)
+  if objection and objection.holder and pin_of(step) ~= "node" then
+    return objection.cause, objection.holder
+  end
+end
+
+---@return string? refusal
+---@return boolean? may_wait
+local function admit_on_file(step)
+  local root_node = root_node_of(step)
+  if one_file.APPLIES and not one_file.is_here() then
+    local refusal, holder = find_file(step, root_node)
+    if not one_file.is_here() then return refusal, holder and avoids(step, holder) or nil end
+  end
+  home_process.begin_claim(paths.root_of(step.path)) -- tells the peers
+
+  local has_reply, reply = pcall(ask_root, root_node) ---@type boolean, any
+  if has_reply and reply.is_home or is_in_shared_tree(step) then
+    last_at_home = step.sup
+    return nil
+  end
+  if pin_by_selector(step) then return nil end -- safe whatever the reply is
+  if not has_reply then error(reply, 0) end
+  return pin_by_record(step, reply)
+end
+
 --- Decides whether the starting durable process may run on this node, and pins it if it must stay here. May
 --- wait for other nodes and for the store.
 ---@param path string the process's path
 ---@return string? refusal why it must not run here
+---@return boolean? may_wait the child cannot run on the node with the store. If every node declines it, it is
+---   pending, even in a first start
 function M.admit(path)
+  local left_behind = one_file.left_behind(paths.root_of(path))
+  if left_behind then return left_behind end
+
   local has_cluster_store = location.url() or (core.simulated and store.shared())
   if has_cluster_store or not core.is_clustered() then return nil end
 
@@ -225,26 +227,16 @@ function M.admit(path)
     return text:format(core.node())
   end
 
-  local root_node = root_node_of(step)
-  local has_reply, reply = pcall(ask_root_once, root_node, path) ---@type boolean, any
-  if not has_reply then -- a child that can be pinned is safe whatever the reply would have been
-    if pin_by_selector(step, root_node) then return nil end
-    error(reply, 0)
-  end
+  -- A failure is not the child's, so this node declines the start, and no restart is counted.
+  local ok, refusal, may_wait = pcall(admit_on_file, step) ---@type boolean, any, any
+  if not ok then error(util.merge({ declined = true }, errors.as_table(refusal)), 0) end
 
-  if reply.is_home then
-    last_at_home = sup
-    return nil
+  -- The supervisor reports nothing if another node takes the child. One line serves any number of children.
+  if refusal and not is_logged[refusal] then
+    is_logged[refusal] = true
+    log.warn(refusal, { child = path, code = "invalid_spec" })
   end
-
-  if not pin_by_selector(step, root_node) then return pin_by_record(step, root_node, reply) end
-
-  -- The child will ask for a lease. The coordinator must refuse it even if the root's node is lost before the
-  -- two coordinators have met, or that node would get no lease when it returns.
-  if reply.leased_store then
-    coordinator.call("note_holder", { node = root_node, store = reply.leased_store })
-  end
-  return nil
+  return refusal, may_wait
 end
 
 return M

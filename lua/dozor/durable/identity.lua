@@ -10,8 +10,8 @@ local runtime_settings = require "dozor.runtime.settings"
 
 local M = {}
 
-local function invalid(name, field, text)
-  local fields = { field = field, durable = true, declined = field == "store" or nil }
+local function invalid(name, field, text, may_wait)
+  local fields = { field = field, durable = true, declined = field == "store" or nil, may_wait = may_wait }
   errors.raise("invalid_spec", ("durable behaviour '%s': %s"):format(name, text), fields)
 end
 
@@ -39,8 +39,8 @@ function M.check_key(name, behavior, key, has_generated_id)
     invalid(name, "id", "the child must have an explicit id; start it with supervisor.ensure_child")
   end
 
-  local refusal = home.admit(key)
-  if refusal then invalid(name, "store", refusal) end
+  local refusal, may_wait = home.admit(key)
+  if refusal then invalid(name, "store", refusal, may_wait) end
 end
 
 return M

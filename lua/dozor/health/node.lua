@@ -63,7 +63,7 @@ local function check_store(add, node, facts)
 
   if facts.store_error then
     local code = is_start and not has_failed and "node_starting" or "store_unavailable"
-    local cause = "cannot save state: " .. text.line(facts.store_error, 240)
+    local cause = "cannot save state: " .. text.line(facts.store_error, 800)
     add(code, node, cause, "dozor logs store_unavailable", facts.store_since)
   elseif outage then
     local cause = "cannot scan the store for alarms and messages: " .. text.line(outage.cause, 240)

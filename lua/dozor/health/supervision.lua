@@ -24,7 +24,8 @@ local NAMED = 5 -- how many flapping children are named
 --- Returns the child's last start failure or exit reason as one line, or nil.
 local function cause_of(child)
   local failure = child.failure or child.exit
-  return failure ~= nil and text.line(text.reason(failure), 80) or nil
+  local is_about_store = type(failure) == "table" and failure.field == "store" -- it ends with a command
+  return failure ~= nil and text.line(text.reason(failure), is_about_store and 800 or 80) or nil
 end
 
 --- Whether each child of the group is in a restart that is about to succeed or fail.

@@ -52,7 +52,7 @@ local function is_public(path)
 end
 
 --- True for NAME.db and the files beside it, such as NAME.db-wal, if they are in the folder of this host's
---- store or belong to another store. The store's folder may be the project's own, so other names do not count.
+--- store or belong to another store. That folder may be the project's own, so other names do not count.
 ---@param real string a path without symbolic links
 local function is_store_file(real)
   local database = real:match "^.*%.db$" or real:match "^(.*%.db)[-.][^/]*$"

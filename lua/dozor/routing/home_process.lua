@@ -1,10 +1,7 @@
---- home_process.lua - the process that knows where the children of this node's root supervisors have their
---- records. That store is their *home*, and durable/home.lua keeps a child from starting anywhere else.
----
---- The home is normally this node's own store. But nodes on PostgreSQL start any child without asking. If a
---- peer uses PostgreSQL and this node does not, as when one machine lacks DOZOR_STORE, the home is therefore
---- the peer's database, unless children already use the file. The process asks each peer when it connects,
---- because a lost peer cannot be asked.
+--- home_process.lua - the process "$home" of a node that is not on PostgreSQL. It asks the other nodes before
+--- this one creates the cluster's SQLite file, and tells them where the file is; store/one_file.lua has the
+--- rules. It also tells other nodes whether their file is the *home* of the children of this node's root
+--- supervisors (durable/home.lua).
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
@@ -12,15 +9,15 @@ local coordinator = require "dozor.routing.coordinator"
 local descriptors = require "dozor.runtime.descriptors"
 local errors = require "dozor.runtime.errors"
 local events = require "dozor.events"
+local expected_nodes = require "dozor.routing.expected_nodes"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
-local outsiders = require "dozor.cluster.outsiders"
+local one_file = require "dozor.store.one_file"
+local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local runtime_settings = require "dozor.runtime.settings"
-local shared_supervisor = require "dozor.routing.shared_supervisor"
 local spawn = require "dozor.runtime.spawn"
 local tasks = require "dozor.runtime.tasks"
-local store = require "dozor.store.client"
 local users = require "dozor.store.sqlite.users"
 local util = require "dozor.runtime.util"
 
@@ -28,92 +25,91 @@ local M = {}
 
 local NAME = "$home"
 local PATIENCE_MS = 1000 -- how long a reply may wait for a frozen peer, or for the lease
+local RETRY_MS = 200 -- the peers are asked at most this often, however many children wait for the file
+local LONGEST_ROUND_MS = 4000 -- below the default `start_timeout_ms`, because other questions wait meanwhile
+local CONNECTION_POLL_MS = 20
+local RACE_ATTEMPTS = 10
 
 ---@class dozor.routing.HomeQuestion
----@field node string a node that has opened the SQLite file of `dozor up`
----@field store_id? string that file's id; absent if the node asks itself
----@field root? string the name of a root; if absent, the reply applies to all ordinary roots of the node
+---@field node string a node of `dozor up` on SQLite
+---@field store_id? string the id of its file, if it has opened one
+---@field has_file? boolean that file is the cluster's; absent from a node of 1.1
+---@field wants_file? boolean the root's node should create the cluster's file, if there is none
+---@field root? string with `wants_file`, the name of the root
 
 ---@class dozor.routing.HomeReply
 ---@field is_home boolean
 ---@field home_nodes? string[] otherwise, the nodes that can read the home's records; absent if it has none
----@field leased_store? string otherwise, the home's id if the root's node holds a lease there
----@field depends_on_root? boolean otherwise, true if the file may still be the home of a shared tree
 
---- The nodes that used PostgreSQL when they last connected.
-local postgres_peers = {} ---@type table<string, "connected"|"lost">
-local nodes_at_home = {} -- the set of the nodes that have been told that their file is the home
-local adopted_store_id -- the id of that file, if this node has none that other nodes could share
+--- The call to "@file_facts", which replies with a dozor.store.FileFacts.
+---@class dozor.routing.FileQuestion
+---@field creator? string this node will create the file, unless a node objects
+---@field root? string the path of the root supervisor that needs the file
+---@field holder? string this node has the file
+---@field user? string asks whether this node has opened the same file
 
---- Makes this node hold a lease in its file, if that is the home of some child. The nodes on other stores
---- then get no lease, and `stores_differ` is reported. They could otherwise start the child without its
---- record.
----@return string? store_id the file's id, if this node holds a lease there now
-local function defend_home()
-  if not location.shared_file() or not next(nodes_at_home) then return nil end
-
-  -- After a timeout, the coordinator keeps trying.
-  local has_lease = pcall(coordinator.call, "hold_lease", nil, PATIENCE_MS)
-  return has_lease and location.expected_id().id or nil
-end
+--- The nodes that used PostgreSQL when they last connected. A lost peer cannot be asked.
+local postgres_peers = {} ---@type table<string, true>
+local is_file_in_use = false -- this node has told some node that its file is the home
+local adopted -- the question that has chosen the home, if this node has no file that other nodes could share
+local round_ms = PATIENCE_MS -- how long `ask_peers` waits
+local recent = {} ---@type table<string, { objection: dozor.store.Objection, at: number }> by root
 
 -- -------------------------------------------------------------------------------------------------- peers --
 
-local function uses_postgres(node)
-  local reporter = spawn.hidden("@uses_postgres", nil, { node = node, timeout_ms = "infinity" })
-  return process.call(reporter --[[@as dozor.Pid]], nil, "infinity")
-end
-
---- The body of the process "@uses_postgres", which replies to one call.
-function M.report_postgres()
-  local call = process.receive(10000)
-  if call then process.reply(call.from, location.url() ~= nil) end
-end
-
-local function has_file() return location.shared_file() ~= nil and store.may_exist() end
-
-local function publish_connected()
-  local connected = {}
-  for _, node in ipairs(util.sorted_keys(postgres_peers)) do
-    if postgres_peers[node] == "connected" then table.insert(connected, node) end
-  end
-  runtime_settings.set("postgres_peers", connected)
-end
-
---- Notes whether a peer uses PostgreSQL. Notes nothing if the peer is lost meanwhile, or runs 1.0.0.
-local function examine(node)
-  local ok, is_postgres = pcall(uses_postgres, node)
-  if not ok then return end
-  postgres_peers[node] = is_postgres and "connected" or nil
-  publish_connected()
-
-  if is_postgres and has_file() then
-    local text = "a peer uses PostgreSQL, but this node has an SQLite store; give all nodes the same store, "
-      .. "and first merge this node's saved state into it"
-    log.warn(text, { peer_node = node })
-    defend_home()
-  end
-end
-
-local function on_event(event)
-  if event.type == "node_up" then return tasks.start(examine, event.node_id) end
-  if not postgres_peers[event.node_id] then return end
-
-  postgres_peers[event.node_id] = "lost"
-  publish_connected()
-end
-
-local function watch_peers()
-  events.on_event(on_event, { types = { "node_up", "node_down" } })
-
+local function connected_peers()
   local connected = {}
   for _, node in ipairs(cluster.nodes()) do
     if node.id ~= core.node() then table.insert(connected, node.id) end
   end
-  tasks.each(connected, examine, nil, PATIENCE_MS)
+  return connected
 end
 
--- ---------------------------------------------------------------------------------------------- comparing --
+local function call_new(entry, node, message, own_worker)
+  local pid = spawn.hidden(entry, nil, { node = node, own_worker = own_worker, timeout_ms = "infinity" })
+  return process.call(pid --[[@as dozor.Pid]], message, "infinity")
+end
+
+--- A node of 1.1 can only say whether it has records. Raises if it cannot.
+local function facts_of_old(node)
+  local function query(name)
+    local reply = call_new("@query", node, { query = name, args = {} }, true)
+    return assert(reply.value)
+  end
+
+  -- A node of `dozor run` lists no nodes, and its file is its own.
+  local listed = not util.contains(expected_nodes.listed(), node) and query("summary").listed_nodes
+  if listed and not listed[1] then return {} end
+
+  local page = query "records"
+  return { has_file = (page.list[1] or page.after) ~= nil }
+end
+
+--- Returns a peer's answer, or nil if the peer is lost or cannot answer now.
+---@param question dozor.routing.FileQuestion
+---@return dozor.store.FileFacts?
+local function facts_of(node, question)
+  local ok, facts = pcall(call_new, "@file_facts", node, question) ---@type boolean, any
+  if not ok and facts.code == "behavior_not_found" then
+    ok, facts = pcall(facts_of_old, node)
+  end
+  return ok and facts or nil
+end
+
+--- Notes that a node has the file. An earlier note stays, unless its node has lost the file or left the
+--- config.
+local function note_holder(node)
+  local noted = one_file.holders()[1]
+  if noted == node or one_file.is_here() then return end
+
+  if noted and util.contains(connected_peers(), noted) then
+    local facts = facts_of(noted, {})
+    if not facts or facts.has_file then return end
+  elseif noted and one_file.is_known(noted) then
+    return
+  end
+  one_file.set_holders { node }
+end
 
 --- Whether another node has opened this node's file. Only the list of the file's users proves that. Two
 --- containers can have different files at one path, and the copies of a project have the same store id.
@@ -124,66 +120,227 @@ local function uses_own_file(node)
   return is_user
 end
 
---- Whether the question is about a shared tree. Its home is the file on which it holds its claim, even if the
---- tree has just moved here, and none of its children has asked this node yet.
----@param question dozor.routing.HomeQuestion
-local function is_about_shared_tree(question)
-  return question.root ~= nil
-    and outsiders.shares_local_file()
-    and shared_supervisor.find(question.root) ~= nil
+---@param question dozor.routing.FileQuestion
+---@return dozor.store.FileFacts
+local function own_facts(question)
+  if not one_file.APPLIES then return { is_postgres = location.url() ~= nil } end
+  if question.holder then note_holder(question.holder) end
+  if question.creator and not one_file.is_here() then one_file.note_asker(question.creator) end
+
+  local is_creating = one_file.is_creating() -- read first, because it ends after the file is here
+  if one_file.is_here() then
+    return { has_file = true, is_user = question.user and uses_own_file(question.user) }
+  end
+  return {
+    is_creating = is_creating,
+    holder = one_file.holders()[1],
+    askers = one_file.askers(),
+    left_behind = question.root and one_file.left_behind(question.root),
+  }
 end
 
-local function is_home_on_postgres() return next(postgres_peers) ~= nil and not next(nodes_at_home) end
+--- The body of the process "@file_facts", which replies to one call.
+function M.report_file()
+  local call = process.receive(10000)
+  if call then process.reply(call.from, (descriptors.retry("the store's notes", own_facts, call.message))) end
+end
 
---- Decides whether the asking node's file is this node's. Creates no file.
----@param question dozor.routing.HomeQuestion
----@return boolean is_home
----@return string[]? home_nodes
-local function compare(question)
-  if location.url() then return false, { core.node() } end
+--- The body of the process "@uses_postgres", which replies to one call.
+function M.report_postgres()
+  local call = process.receive(10000)
+  if call then process.reply(call.from, location.url() ~= nil) end
+end
 
-  -- A node of `dozor run` shares its file with no other node. Its children may still run on servers that
-  -- share one, so the first file that it is asked about becomes the home.
-  if not location.shared_file() then
-    adopted_store_id = adopted_store_id or question.store_id
-    return question.store_id == adopted_store_id, util.sorted_keys(nodes_at_home)
+local function publish_postgres_peers()
+  local connected = {}
+  for _, node in ipairs(connected_peers()) do
+    if postgres_peers[node] then table.insert(connected, node) end
+  end
+  runtime_settings.set("postgres_peers", connected)
+end
+
+local function has_file() return one_file.APPLIES and one_file.is_here() end
+
+--- Tells a peer that the file is here, and notes whether it uses PostgreSQL. Such a peer starts any child, so
+--- this node then takes a lease in a file that is in use, and the peer gets none.
+local function greet(node)
+  if has_file() then pcall(call_new, "@file_facts", node, { holder = core.node() }) end
+
+  local ok, is_postgres = pcall(call_new, "@uses_postgres", node)
+  if not ok then return end
+  postgres_peers[node] = is_postgres or nil
+  publish_postgres_peers()
+  if not (is_postgres and has_file()) then return end
+
+  local text = "a peer uses PostgreSQL, but this node has an SQLite store; give all nodes the same store, "
+    .. "and first merge this node's saved state into it"
+  log.warn(text, { peer_node = node })
+  -- After a timeout, the coordinator keeps trying.
+  if is_file_in_use then pcall(coordinator.call, "hold_lease", nil, PATIENCE_MS) end
+end
+
+local function is_announced() return runtime_settings.get "is_file_announced" end
+
+local function greet_all()
+  local is_news = has_file()
+  tasks.each(connected_peers(), greet, nil, PATIENCE_MS)
+  runtime_settings.set("is_file_announced", is_news)
+end
+
+local function on_event(event)
+  recent = {}
+  tasks.start(event.type == "node_up" and greet or publish_postgres_peers, event.node_id)
+end
+
+-- ----------------------------------------------------------------------------------------------- creating --
+
+--- Asks all connected peers, and returns why this node must not create the file.
+---@param question dozor.routing.FileQuestion
+---@return dozor.store.Objection?
+local function ask_peers(question)
+  local peers, arrived = connected_peers(), {}
+  local function ask(node) arrived[node] = facts_of(node, question) end
+
+  -- A peer that is merely slow must get its answer through in a later round.
+  local is_complete = tasks.each(peers, ask, nil, round_ms)
+  if not is_complete then round_ms = LONGEST_ROUND_MS end
+
+  local answers = util.merge({}, arrived) -- a late answer must not change the table while it is read
+  for node in pairs(postgres_peers) do
+    answers[node] = { is_postgres = true }
+  end
+  local objection = one_file.objection(peers, answers, expected_nodes.count())
+
+  local holder = objection and objection.holder
+  if holder and answers[holder].has_file then note_holder(holder) end
+  if not one_file.is_here() then return objection end -- a node of this folder may have created it meanwhile
+end
+
+local function report(objection)
+  if not one_file.note_obstacle(objection.cause) then return end
+  log.warn("this node cannot save state", { cause = objection.cause })
+end
+
+--- Whether this node has just started, and may still be connecting to nodes that are already running.
+local function is_connecting()
+  local is_early = core.now() < (runtime_settings.get "connecting_until" or math.huge)
+  return is_early and #connected_peers() + 1 < expected_nodes.count()
+end
+
+--- Returns why this node could not create the file now, and changes nothing.
+---@param root string the path of the root supervisor that needs the file
+---@return dozor.store.Objection?
+local function probe(root)
+  if one_file.is_here() or not (next(postgres_peers) or one_file.must_ask()) then return nil end
+
+  local last = recent[root]
+  if last and core.now() - last.at < RETRY_MS then return last.objection end
+
+  while is_connecting() do
+    process.sleep(CONNECTION_POLL_MS)
+  end
+  local objection = ask_peers { root = root }
+  if not objection or objection.is_race then return objection end
+
+  recent[root] = { objection = objection, at = core.now() }
+  report(objection)
+  return objection
+end
+
+--- The peers remember a node that has asked to create the file, and wait for it from then on. This node
+--- therefore asks only after a probe has found no objection.
+local function try_to_create(root)
+  local objection = probe(root)
+  if objection or not one_file.obstacle() then return objection end
+  return one_file.create(function() return ask_peers { root = root, creator = core.node() } end)
+end
+
+--- Makes this node's folder the one with the file, if no node objects, and then tells the peers.
+---@return dozor.store.Objection?
+local function claim(root)
+  local objection = try_to_create(root)
+  for _ = 2, RACE_ATTEMPTS do
+    if not (objection and objection.is_race) then break end
+    process.sleep(core.random_id() % RETRY_MS)
+    objection = try_to_create(root)
   end
 
-  local is_home = question.node == core.node() or uses_own_file(question.node)
-  return is_home, has_file() and { core.node() } or nil
+  if objection then report(objection) end
+  if not objection and not is_announced() then greet_all() end
+  return objection
 end
 
+-- ---------------------------------------------------------------------------------------------- comparing --
+
+--- Whether the node has the file of this node's note. Several nodes may run in that folder.
+local function has_noted_file(node)
+  local holders = one_file.holders()
+  if util.contains(holders, node) then return true end
+  if not util.contains(connected_peers(), holders[1]) then return false end
+
+  local facts = facts_of(holders[1], { user = node })
+  if not (facts and facts.is_user) then return false end
+  one_file.set_holders(util.append(util.append({}, holders), { node }))
+  return true
+end
+
+--- A node of `dozor run` shares its file with no other node. Its children may still run on servers that share
+--- one, so the first file that it is asked about becomes the home.
+local function answer_without_file(question)
+  adopted = adopted or question.store_id and question
+  if not adopted then return { is_home = true } end
+
+  is_file_in_use = true
+  return { is_home = question.store_id == adopted.store_id, home_nodes = { adopted.node } }
+end
+
+---@param question dozor.routing.HomeQuestion
 ---@return dozor.routing.HomeReply
 local function answer(question)
-  if is_home_on_postgres() then
-    if is_about_shared_tree(question) and compare(question) then return { is_home = true } end
-    local home_nodes = util.sorted_keys(postgres_peers)
-    return { is_home = false, home_nodes = home_nodes, depends_on_root = outsiders.shares_local_file() }
+  if location.url() then return { is_home = false, home_nodes = { core.node() } } end
+  if next(postgres_peers) and not is_file_in_use then
+    return { is_home = false, home_nodes = util.sorted_keys(postgres_peers) }
+  end
+  if not one_file.APPLIES then return answer_without_file(question) end
+
+  local node = question.node
+  local is_home = node == core.node() or descriptors.retry("the store's notes", uses_own_file, node)
+  if is_home or question.wants_file then claim(paths.escape(question.root or "")) end
+
+  local home = core.node()
+  if not one_file.is_here() then
+    local is_old = question.store_id and not question.has_file
+    local is_holder = question.has_file or is_old and (facts_of(node, {}) or {}).has_file
+    if is_holder then note_holder(node) end
+    home, is_home = one_file.holders()[1], is_holder == true and has_noted_file(node)
   end
 
-  local is_home, home_nodes = compare(question)
-  if is_home then
-    nodes_at_home[question.node] = true
-    return { is_home = true }
-  end
+  is_file_in_use = is_file_in_use or is_home
+  return { is_home = is_home, home_nodes = home and { home } }
+end
 
-  -- The asking node may go on to start a pinned child, and take a lease in its own file. The children that
-  -- have started first must win, or chance would decide at every start whose children answer.
-  return { is_home = false, home_nodes = home_nodes, leased_store = defend_home() }
+--- Handles a dozor.routing.HomeQuestion, or { claim = root }, { probe = root } or "flush" from this node.
+local function handle(message)
+  if message == "flush" then return false end
+  if message.claim then return claim(message.claim) or false end
+  if message.probe then return probe(message.probe) or false end
+  return answer(message)
 end
 
 --- The body of the process "@home".
 function M.run()
-  if not location.url() then watch_peers() end
+  runtime_settings.set("connecting_until", core.now() + PATIENCE_MS)
+  if not location.url() then
+    events.on_event(on_event, { types = { "node_up", "node_down" } })
+    greet_all()
+  end
 
   while true do
-    local call = process.receive()
-    local ok, result = pcall(answer, call.message)
-    if ok then
-      process.reply(call.from, result)
-    else
-      core.reply_error(call.from, errors.as_table(result))
-    end
+    local message = process.receive()
+    local from = message.from -- a cast has none, and is received as it was sent
+    local ok, result = pcall(handle, from and message.message or message)
+    if from and ok then process.reply(from, result) end
+    if from and not ok then core.reply_error(from, errors.as_table(result)) end
   end
 end
 
@@ -195,7 +352,9 @@ local function pid_on(node)
   return spawn.unless_running("@home", nil, options)
 end
 
---- Begins to watch the peers' stores, unless this node uses PostgreSQL. Call it before a named root starts.
+local function call_own(message) return process.call(pid_on(core.node()), message, "infinity") or nil end
+
+--- Begins to watch the peers' stores, unless this node uses PostgreSQL.
 function M.watch()
   if not location.url() and not core.simulated and not core.whereis_dest(NAME) then pid_on(core.node()) end
 end
@@ -203,6 +362,85 @@ end
 --- Returns the connected peers that use PostgreSQL, if this node watches them. Does not wait.
 ---@return string[]
 function M.postgres_peers() return runtime_settings.get "postgres_peers" or {} end
+
+--- Tries once to make this node's folder the one with the cluster's file. If it is, the connected peers have
+--- been told when this function returns; `dozor state keep` tells nobody.
+---@param root string the path of the root supervisor that needs the file
+---@return dozor.store.Objection?
+function M.claim(root)
+  if one_file.APPLIES and not is_announced() then return call_own { claim = root } end
+end
+
+--- Returns the reply of a node's "$home", or nil if it takes too long for a starting child.
+local function call_briefly(node, message)
+  local ok, reply = pcall(process.call, pid_on(node), message, PATIENCE_MS) ---@type boolean, any
+  if not ok and reply.code ~= "timeout" then error(reply, 0) end
+  return ok and reply or nil
+end
+
+--- Like `claim`, for a child's `init`, which must end within `start_timeout_ms`. Also returns nil if the
+--- attempt is still going on; see `await_claims`.
+---@param root string
+---@return dozor.store.Objection?
+function M.begin_claim(root)
+  if not one_file.APPLIES or is_announced() then return nil end
+  if one_file.is_here() or not is_connecting() then return call_briefly(core.node(), { claim = root }) end
+  process.cast(pid_on(core.node()), { claim = root })
+end
+
+--- Waits for the attempts that `begin_claim` has begun.
+function M.await_claims()
+  if one_file.APPLIES and not is_announced() then call_own "flush" end
+end
+
+--- Asks the node of a root supervisor to create the cluster's file, if there is none. Returns nil if that
+--- takes too long for a starting child. Raises like `dozor.call`.
+---@param root_node string
+---@param root string the root's path
+---@return dozor.routing.HomeReply?
+function M.request_file(root_node, root)
+  local question = { node = core.node(), wants_file = true, root = paths.unescape(root) }
+  local ok, reply = pcall(call_briefly, root_node, question) ---@type boolean, any
+  if ok then return reply end
+
+  if reply.code ~= "behavior_not_found" then error(reply, 0) end
+  return { is_home = true } -- a node of 1.0.0
+end
+
+--- Calls `attempt` until it returns no objection, or one that waiting cannot end, or the deadline has passed.
+--- `dozor status` reports the wait.
+local function retry_while_open(attempt, deadline)
+  local objection = attempt()
+  while objection and not objection.holder and core.now() < deadline and not core.is_stopping() do
+    one_file.note_wait(objection.cause)
+    process.sleep(RETRY_MS)
+    objection = attempt()
+  end
+  return objection
+end
+
+--- Like `claim`, but waits while it is open which node will have the file.
+---@param root string
+---@param deadline number in the time of `core.now`
+---@return dozor.store.Objection?
+function M.await_file(root, deadline)
+  if one_file.APPLIES then
+    return retry_while_open(function() return M.claim(root) end, deadline)
+  end
+end
+
+--- Whether the cluster has no file yet. Asks the same nodes as `claim`, but creates no file. Raises
+--- `store_unavailable` if another node has the store, or if that is still open after the timeout.
+---@param root string
+---@param timeout_ms number
+---@return boolean
+function M.is_nothing_saved(root, timeout_ms)
+  if not one_file.APPLIES or one_file.is_here() then return false end
+
+  local objection = retry_while_open(function() return call_own { probe = root } end, core.now() + timeout_ms)
+  if objection then errors.raise("store_unavailable", objection.cause) end
+  return not one_file.is_here()
+end
 
 --- Asks the node of a root supervisor whether this node's file is the home of its children, and waits for
 --- the reply. Raises like `dozor.call`. A node of 1.0.0 cannot tell, and is trusted.

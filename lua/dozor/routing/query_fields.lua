@@ -3,6 +3,7 @@
 --- or by a child that was added at run time. A field is therefore valid if any record has it.
 
 local behaviors = require "dozor.runtime.behaviors"
+local location = require "dozor.store.location"
 local store = require "dozor.store.client"
 local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
@@ -116,6 +117,7 @@ local function last_state(query, order_by)
     { supervisor = query.supervisor, where = {}, order_by = order_by, descending = true, limit = 1 }
   last.timeout_ms = query.timeout_ms
 
+  if location.shared_file() and not store.may_exist() then return true end -- a query creates no such file
   local has_run, page = pcall(store.query, "query", last)
   if not has_run or not page then return false end
   if not page.rows[1] then return true end

@@ -10,8 +10,10 @@ local coordinator = require "dozor.routing.coordinator"
 local core_request = require "dozor.runtime.request"
 local errors = require "dozor.runtime.errors"
 local expected_nodes = require "dozor.routing.expected_nodes"
+local home_process = require "dozor.routing.home_process"
 local location = require "dozor.store.location"
 local log = require "dozor.log"
+local one_file = require "dozor.store.one_file"
 local outsiders = require "dozor.cluster.outsiders"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
@@ -242,6 +244,25 @@ end
 ---@field start_deadline? number at the node's start: when to stop waiting for nodes and for the store
 ---@field waits_until? number in a reload: the latest time to stop waiting for the expected nodes
 
+--- Raises unless the supervisor may use this node's SQLite file, if the store is one. Waits while it is open
+--- which node will have the cluster's file; see store/one_file.lua.
+---@param configured? dozor.routing.ConfiguredStart
+local function prepare_file(name, configured)
+  local root = paths.escape(name)
+  local left_behind = one_file.left_behind(root)
+  if left_behind then invalid("store", left_behind) end
+  if not location.shared_file() or core.simulated then return end
+
+  local is_new = one_file.APPLIES and not one_file.has_any_file()
+  outsiders.check_shared_supervisor(configured ~= nil, is_new and one_file.keep_command() or nil)
+
+  local objection = home_process.await_file(root, configured and configured.waits_until or math.huge)
+  if not objection then return outsiders.note_shared_supervisor() end
+  if core.is_stopping() then errors.raise("shutdown", "the node is shutting down") end
+  if not objection.holder then errors.raise("store_unavailable", objection.cause) end
+  invalid("store", "shared_supervisors need a store that all nodes can reach, but " .. objection.cause)
+end
+
 --- See `supervisor.start_shared`.
 ---@param given table
 ---@param spec_name? string the name under which the spec is registered
@@ -262,9 +283,7 @@ function M.start_shared(given, spec_name, configured)
       .. "dozor run, and the memory store, are never shared. Without a shared store, use supervisor.start"
     invalid("store", text)
   end
-  if location.shared_file() and not core.simulated then
-    outsiders.note_shared_supervisor(configured ~= nil)
-  end
+  prepare_file(name, configured)
   specs.each_child(given, check_child)
 
   local coordinator_pid = coordinator.pid()

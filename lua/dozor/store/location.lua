@@ -122,7 +122,10 @@ local function check_outside_release(uv, dir)
   error({ message = text:format(dir, project), fatal = true }, 0)
 end
 
-local function make_directory(uv, dir)
+--- Creates the directory of an SQLite file. Raises { message =, fatal = true }.
+---@param path string
+function M.make_directory(path)
+  local uv, dir = require "dozor.uv", path:match "^(.+)/" or "."
   check_outside_release(uv, dir)
   if uv.fs_stat(dir) then return end
 
@@ -191,7 +194,7 @@ end
 ---@return fun() kill
 function M.start_agent(settings)
   local uv = require "dozor.uv"
-  if settings.path then make_directory(uv, settings.path:match "^(.+)/" or ".") end
+  if settings.path then M.make_directory(settings.path) end
 
   local running, program = own_agents(), core.agent or "dozor"
   local pipe, its_pipe = M.socket_pair(true, {})

@@ -169,8 +169,23 @@ M.store_file = {
   prepare = function()
     dozor.uv.fs_mkdir("dozor-state", 448)
     write(require("dozor.store.location").shared_file() .. ".db", "")
+    write(require("dozor.store.location").shared_file() .. ".db.here", "")
   end,
   use = function() expect(require("dozor.store.client").may_exist(), true) end,
+}
+
+--- A note that cannot be opened must not be taken for a missing or an empty one, in the answer to a peer or in the node's own decision.
+M.file_notes = {
+  prepare = function()
+    dozor.uv.fs_mkdir("dozor-state", 448)
+    write(require("dozor.store.location").shared_file() .. ".db.here", "opened\n")
+    write(require("dozor.store.location").shared_file() .. ".db.elsewhere", "b@127.0.0.1:1\n")
+  end,
+  use = function()
+    local facts = dozor.call(require("dozor.runtime.spawn").hidden "@file_facts", { creator = "c@127.0.0.1:1" }, "infinity")
+    expect(facts.holder, "b@127.0.0.1:1")
+    expect(require("dozor.routing.home_process").claim("app").cause:match "was on %S+", "was on b@127.0.0.1:1,")
+  end,
 }
 
 M.zone = { use = function() deny_absence("tzdata", require("dozor.durable.zones").get, "zone", "Europe/Prague") end }

@@ -3,7 +3,7 @@
 ---
 --- NAME.db contains the records, NAME.db-wal the latest commits, and NAME.db-leases the leases. NAME.db.lock
 --- is locked while the store is in use. NAME.db.turn is the write lock of the nodes that share the store,
---- and NAME.db.nodes lists them (users.lua).
+--- and NAME.db.nodes lists them (users.lua). notes.lua writes the other files that begin with NAME.db.
 ---
 --- SQLite applies a write-ahead log to any database file with the matching name, even to a backup that was
 --- copied there after a power failure. To detect that, a database that is opened without a log gets a random
@@ -15,6 +15,8 @@
 --- itself may contain links.
 
 local ffi = require "ffi"
+local neighbours = require "dozor.store.sqlite.neighbours"
+local notes = require "dozor.store.sqlite.notes"
 local store_operations = require "dozor.store.common.operations"
 local posix = require "dozor.store.common.posix"
 local sqlite = require "dozor.store.sqlite.engine"
@@ -229,41 +231,29 @@ local function check_files(store)
   store.checked_ms = posix.now_ms()
 end
 
-local function has_saved_state(path, prefix)
-  local ok, db = pcall(sqlite.open, { path = path, prefix = prefix, read_only = true })
-  if not ok then return false end
-
-  local _, found = pcall(db.has_values, db)
-  db:close()
-  return found == true
-end
-
-local function is_in_use(path)
-  local fd = luv.fs_open(path .. ".lock", "r", 0)
-  local is_locked = fd and C.flock(fd, LOCK_EX + LOCK_NB) ~= 0
-  if fd then luv.fs_close(fd) end
-  return is_locked
-end
-
---- Refuses to create a file beside an unused one that has saved state, because a host gets a new, empty file
---- when its node or its script is renamed. In a directory that the user has named, it only warns.
+--- Refuses to create a file beside an unused one that has saved state. In a directory that the user has
+--- named, only the supervisors of that state are refused later; see neighbours.lua.
 local function check_neighbours(settings)
-  local directory = directory_of(settings.path)
-  for name in luv.fs_scandir_next, result_or_raise(directory, luv.fs_scandir(directory)) do
-    local other = directory .. "/" .. name
-    if name:find "%.db$" and not is_in_use(other) and has_saved_state(other, settings.prefix) then
-      local text = ("%s does not exist, but %s has saved state. "):format(settings.path, other)
-        .. "To use that state, stop this host and run: "
-        .. ("dozor state restore %s --store %s"):format(other, settings.path)
-      if other == settings.path_without_node then
-        fail(true, "%s. To start with no state, move that file to another directory", text)
-      end
-      if settings.is_default then
-        fail(true, "%s. If this is another program, start it once with --store %s", text, directory)
-      end
-      io.stderr:write(text, "\n")
+  local path, directory = settings.path, directory_of(settings.path)
+  if notes.read(path .. ".unused") == "" then return end
+
+  local found = neighbours.find(settings, function() end) -- another program's database need not be a store
+  for _, neighbour in ipairs(found) do
+    local other = directory .. "/" .. neighbour.name
+    local text = ("%s does not exist, but %s has saved state. "):format(path, other)
+      .. ("To use that state, stop this host and run: dozor state restore %s --store %s"):format(other, path)
+    if other == settings.path_without_node then
+      fail(true, "%s. To start with no state, move that file to another directory", text)
     end
+    if settings.is_default then
+      fail(true, "%s. If this is another program, start it once with --store %s", text, directory)
+    end
+    io.stderr:write(text, "\n")
   end
+
+  if not found[1] then return os.remove(path .. ".unused") end
+  local err = notes.write(path .. ".unused", neighbours.note_of(found))
+  if err then fail(true, "%s", err) end
 end
 
 -- ------------------------------------------------------------------------------------------------- engine --
@@ -450,7 +440,7 @@ end
 ---@param prefix? string chooses among several stores in the file
 function M.open_backup(path, prefix)
   result_or_raise(path, luv.fs_stat(path))
-  if is_in_use(path) then
+  if neighbours.is_in_use(path) then
     fail(
       true,
       "%s: a host is using this file; stop the host, or restore a file from `dozor state backup`",

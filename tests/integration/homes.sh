@@ -73,8 +73,8 @@ where_that_avoids_the_roots_node_gets_the_file() {
   expect err "omits the state of c"
   run 2 "$dozor" state backup "$work/none.db" --node a
   expect err "run this command on the machine of c"
-  mv dozor/b@*.sock away # as if b were on another machine
-  run 2 "$dozor" state backup "$work/none.db" --node b
+  install -d -m 700 only_a only_a/dozor && ln dozor/a@*.sock only_a/dozor # as if b were on another machine
+  run 2 env "XDG_RUNTIME_DIR=$work/only_a" "$dozor" state backup "$work/none.db" --node b
   expect err "a node backs up only its own store"
 
   crash c

@@ -92,12 +92,21 @@ static bool make_brief(struct msg **take, int err)
     return true;
 }
 
+static unsigned send_flags(const struct msg *m)
+{
+    if (is_refusable(m))
+        return 0;
+    if (m->kind == MSG_INFO && (m->flags & MSG_ADDRESSED))
+        return SEND_RETURNED;
+    return m->len <= RESERVED_MAX ? SEND_RESERVED : 0;
+}
+
 static int transmit(struct router *r, struct thread *from, const struct envelope_ends *ends, uint64_t peer,
                     const struct msg *m, const char *name, size_t name_len)
 {
     struct buf spare, *buf;
-    bool reserved = !is_refusable(m) && m->len <= RESERVED_MAX;
-    if (m->len > RESERVED_MAX && !routes_has_room(r->routes, peer, m->len))
+    unsigned flags = send_flags(m);
+    if (!flags && m->len > RESERVED_MAX && !routes_has_room(r->routes, peer, m->len))
         return ERR_OVERLOADED;
 
     buf = routes_borrow(r->routes, from, &spare);
@@ -106,7 +115,7 @@ static int transmit(struct router *r, struct thread *from, const struct envelope
     if (!err)
         err = envelope_encode(buf, ends, m, name, name_len, m->expires_ms ? env_now_ms(r->rt->env) : 0);
     if (!err)
-        err = routes_gather(r->routes, from, peer, envelope_key(m), buf, reserved ? SEND_RESERVED : 0);
+        err = routes_gather(r->routes, from, peer, envelope_key(m), buf, flags);
     routes_give_back(buf, &spare);
     return err;
 }

@@ -15,7 +15,8 @@ struct session_message {
     uint8_t data[];
 };
 
-#define FIRST_RING 64u
+#define FIRST_RING      64u
+#define RETURNED_LIMITS 32u /* how many times its limit the queue may hold with SEND_RETURNED */
 
 void session_init(struct session *s, uint64_t id, size_t limit)
 {
@@ -156,15 +157,27 @@ void session_drop(struct session_message *m)
     mem_free(m);
 }
 
+static bool accepts(const struct session *s, size_t len, unsigned flags)
+{
+    if (flags & SEND_RETURNED)
+        return fits(s, len, s->limit * RETURNED_LIMITS);
+    if (flags & SEND_RESERVED)
+        return fits(s, len, s->limit + s->limit / 4 + s->returned);
+    return session_has_room(s, len);
+}
+
 int session_queue(struct session *s, struct session_message **take, unsigned flags)
 {
     struct session_message *m = *take;
-    bool reserved = flags & SEND_RESERVED;
-    if (!(reserved ? fits(s, m->len, s->limit + s->limit / 4) : session_has_room(s, m->len))) {
+    if (s->returned > s->pending)
+        s->returned = s->pending;
+    if (!accepts(s, m->len, flags)) {
         s->blocked = true;
         return ERR_OVERLOADED;
     }
-    s->blocked = s->blocked && reserved;
+    s->blocked = s->blocked && flags & (SEND_RESERVED | SEND_RETURNED);
+    if (flags & SEND_RETURNED)
+        s->returned += cost(m);
 
     struct session_lane *lane = &s->lanes[frame_lane(m->key)];
     if (list_empty(&lane->messages))

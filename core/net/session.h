@@ -31,9 +31,10 @@ struct session_sent {
 
 struct session {
     uint64_t id;
-    size_t limit;   /* maximum value of `pending` */
-    size_t pending; /* total size of unacknowledged messages, plus SESSION_OVERHEAD for each */
-    size_t uncut;   /* bytes not yet split into frames */
+    size_t limit;    /* maximum value of `pending` */
+    size_t pending;  /* total size of unacknowledged messages, plus SESSION_OVERHEAD for each */
+    size_t returned; /* at least the part of `pending` that was queued with SEND_RETURNED */
+    size_t uncut;    /* bytes not yet split into frames */
     /* A send was refused; until half the limit is free, only SEND_RESERVED sends are accepted. */
     bool blocked;
     struct session_lane lanes[FRAME_LANES];

@@ -134,6 +134,9 @@ struct transport;
 /* Defers the write because more messages will follow. The message is written with later messages or by
  * `flush`. The sender must call `flush` eventually. */
 #define SEND_LATER 2u
+/* For a message that an exited process returns. Its mailbox has held that memory already, and nobody can wait for
+ * room, so the message may exceed the queue limit many times. It takes no room from SEND_RESERVED. */
+#define SEND_RETURNED 4u
 
 struct transport_ops {
     /* Dials the node now, and retries with backoff until there is a connection or `forget` or `close_peer` is

@@ -188,6 +188,25 @@ static void a_full_session_refuses_until_half_of_it_is_free(void **state)
     session_fini(&a);
 }
 
+static void returned_messages_exceed_the_limit_and_leave_the_reserve_to_signals(void **state)
+{
+    (void)state;
+    struct session a;
+    uint8_t data[1000] = {0};
+    session_init(&a, 1, 10000);
+
+    unsigned returned = 0, reserved = 0;
+    while (session_send(&a, 1, data, sizeof(data), SEND_RETURNED) == 0)
+        returned++;
+    while (session_send(&a, 1, data, sizeof(data), SEND_RESERVED) == 0)
+        reserved++;
+
+    assert_int_equal(returned, 32 * 10000 / (sizeof(data) + SESSION_OVERHEAD));
+    assert_int_equal(reserved, 12500 / (sizeof(data) + SESSION_OVERHEAD));
+    assert_false(session_has_room(&a, 1));
+    session_fini(&a);
+}
+
 static void a_message_larger_than_the_bound_passes_alone(void **state)
 {
     (void)state;
@@ -268,6 +287,7 @@ static void a_wrong_byte_count_breaks_an_invariant(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(returned_messages_exceed_the_limit_and_leave_the_reserve_to_signals),
         cmocka_unit_test(a_wrong_byte_count_breaks_an_invariant),
         cmocka_unit_test(messages_arrive_once_in_order_and_are_freed_when_acknowledged),
         cmocka_unit_test(resume_at_any_point_causes_no_loss_duplication_or_reordering),

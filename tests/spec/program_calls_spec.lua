@@ -114,8 +114,16 @@ describe("a call to a program", function()
   it("is refused while the program has 16 MiB to read", function()
     local pid, params = start { command = { "sleep", "1000" }, protocol = "jsonrpc" }, { ("x"):rep(2 ^ 20) }
     for _ = 1, 17 do dozor.cast(pid, { method = "note", params = params }) end
-    raises("overloaded", program.call, pid, "count")
+    raises("overloaded", program.call, pid, "count", nil, "infinity")
     dozor.kill(pid)
+  end)
+
+  it("follows a loop of casts, all of which reach a program that keeps reading", function()
+    local script = [[/"count"/ { id = $0; sub(/.*"id":/, "", id); printf "{\"jsonrpc\":\"2.0\",\"id\":%d,\"result\":%d}\n", id, NR - 1; exit }]]
+    local pid, ref = start { command = { "sh", "-c", 'sleep 0.3; head -n 401 | awk "$0"', script }, protocol = "jsonrpc" }
+    for _ = 1, 400 do dozor.cast(pid, { method = "note", params = { ("x"):rep(100000) } }) end
+    equal(program.call(pid, "count", nil, "infinity"), 400)
+    down(ref)
   end)
 
   it("fails with the program's exit, whose reason does not quote a torn answer", function()

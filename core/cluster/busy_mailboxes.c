@@ -22,6 +22,7 @@ struct made {
 
 struct received {
     uint32_t length;
+    bool is_nearly_full;
     uint64_t until_ms;
 };
 
@@ -52,12 +53,14 @@ static void send_length(struct busy_mailboxes *b, struct made *a, uint32_t lengt
     if (!peer || routes_version(b->routes, a->node) < BUSY_VERSION)
         return;
 
+    const struct slot *slot = table_find(&b->rt->table, a->receiver);
     struct frame_out f;
     frame_begin(&f, CLUSTER_BUSY);
-    build_array(&f.build, 3);
+    build_array(&f.build, 4);
     build_uint(&f.build, a->id >> 32);
     build_uint(&f.build, (uint32_t)a->id);
     build_uint(&f.build, length);
+    build_uint(&f.build, slot && table_is_nearly_full(slot));
     frame_send_urgent(&f, b->routes, peer);
 }
 
@@ -121,11 +124,11 @@ static void renew_made(struct busy_mailboxes *b, uint64_t now_ms)
 /* --- the mailboxes of other nodes --- */
 
 /* A length of 0 removes the entry. */
-static void set_received(struct busy_mailboxes *b, uint64_t key, uint32_t length)
+static void set_received(struct busy_mailboxes *b, uint64_t key, uint32_t length, bool is_nearly_full)
 {
     struct received *entry = length ? mem_alloc(sizeof *entry) : NULL;
     if (entry)
-        *entry = (struct received){length, env_now_ms(b->rt->env) + VALID_MS};
+        *entry = (struct received){length, is_nearly_full, env_now_ms(b->rt->env) + VALID_MS};
 
     pthread_rwlock_wrlock(&b->lock);
     mem_free(map_remove(&b->received, key));
@@ -140,21 +143,24 @@ static void set_received(struct busy_mailboxes *b, uint64_t key, uint32_t length
 int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_t *body, size_t len)
 {
     struct read r;
-    uint64_t high, low, length;
+    uint64_t high, low, length, is_nearly_full;
     read_init(&r, body, len);
-    if (term_check(body, len, 0) || frame_read_array(&r, 3) || read_uint(&r, &high) || read_uint(&r, &low) ||
-        read_uint(&r, &length) || (high | low | length) > UINT32_MAX)
+    if (term_check(body, len, 0) || frame_read_array(&r, 4) || read_uint(&r, &high) || read_uint(&r, &low) ||
+        read_uint(&r, &length) || read_uint(&r, &is_nearly_full) || (high | low | length) > UINT32_MAX)
         return ERR_FORMAT;
 
-    set_received(b, busy_mailboxes_key(&b->rt->nodes, node, high << 32 | low), (uint32_t)length);
+    uint64_t key = busy_mailboxes_key(&b->rt->nodes, node, high << 32 | low);
+    set_received(b, key, (uint32_t)length, is_nearly_full != 0);
     return 0;
 }
 
-uint32_t busy_mailboxes_length(struct busy_mailboxes *b, uint64_t key)
+uint32_t busy_mailboxes_length(struct busy_mailboxes *b, uint64_t key, bool *is_nearly_full)
 {
     pthread_rwlock_rdlock(&b->lock);
     const struct received *entry = map_get(&b->received, key);
     uint32_t length = entry ? entry->length : 0;
+    if (is_nearly_full)
+        *is_nearly_full = entry && entry->is_nearly_full;
     pthread_rwlock_unlock(&b->lock);
     return length;
 }
@@ -166,7 +172,7 @@ static void expire_received(struct busy_mailboxes *b, uint64_t now_ms)
     for (uint32_t it = 0; map_next(&b->received, &it, &key, &value);) {
         const struct received *entry = value;
         if (now_ms >= entry->until_ms)
-            set_received(b, key, 0);
+            set_received(b, key, 0, false);
     }
 }
 

@@ -40,8 +40,9 @@ static inline uint64_t busy_mailboxes_key(const struct nodes *nodes, uint32_t no
 uint32_t busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, struct pid receiver, uint64_t id);
 /* Handles the body of a CLUSTER_BUSY frame from `node`. Errors: ERR_FORMAT. */
 int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_t *body, size_t len);
-/* Returns the number of messages in a busy mailbox on another node, or 0 if the mailbox is not busy. */
-uint32_t busy_mailboxes_length(struct busy_mailboxes *b, uint64_t key);
+/* Returns the number of messages in a busy mailbox on another node, or 0 if the mailbox is not busy. Sets
+ * *is_nearly_full as table_is_nearly_full would there, unless that pointer is NULL. */
+uint32_t busy_mailboxes_length(struct busy_mailboxes *b, uint64_t key, bool *is_nearly_full);
 
 /* Renews, withdraws and expires announcements. busy_mailboxes_next returns the time of the next tick. */
 void busy_mailboxes_tick(struct busy_mailboxes *b, uint64_t now_ms);

@@ -249,6 +249,12 @@ bool table_is_busy(const struct slot *s)
     return is_half_full && !is_stuck(s);
 }
 
+bool table_is_nearly_full(const struct slot *s)
+{
+    uint64_t limit = atomic_load_explicit(&s->limit, memory_order_relaxed);
+    return table_messages(s) > limit / LOAD_MESSAGE / 4 * 3 || table_bytes(s) > (limit & LOAD_BYTES) / 4 * 3;
+}
+
 bool table_crawls(const struct slot *s, uint32_t taken, uint64_t ms)
 {
     bool is_slow = table_taken(s) - taken < ms / CRAWL_MS;

@@ -282,6 +282,8 @@ static inline uint32_t table_taken(const struct slot *s)
 /* True if senders should pause: the mailbox is long and more than half full, and the process is not stuck. A
  * pause can make a sender miss a deadline, so it is reserved for a mailbox that is in danger of overflowing. */
 bool table_is_busy(const struct slot *s);
+/* True if the mailbox is more than three quarters full. Its senders then pause for as long as it takes. */
+bool table_is_nearly_full(const struct slot *s);
 /* True if the mailbox has many messages, and the process has taken fewer than two a second in the last `ms`.
  * `taken` is its count at the beginning of that time. False for a process that is already stuck. */
 bool table_crawls(const struct slot *s, uint32_t taken, uint64_t ms);

@@ -44,10 +44,10 @@ static uint64_t remote_key(const struct vm *vm, struct pid to, const struct name
     return busy_mailboxes_key(nodes, node, busy_mailboxes_id(to, n->name, n->name_len));
 }
 
-static uint32_t remote_length(const struct vm *vm, uint64_t key)
+static uint32_t remote_length(const struct vm *vm, uint64_t key, bool *is_nearly_full)
 {
     const struct ports *ports = &vm->shared->rt->ports;
-    return pressure_has_busy_remote(vm) ? ports->busy_length(ports->remote, key) : 0;
+    return pressure_has_busy_remote(vm) ? ports->busy_length(ports->remote, key, is_nearly_full) : 0;
 }
 
 static bool is_router_busy(const struct vm *vm)
@@ -60,7 +60,7 @@ uint32_t pressure_busy_length(const struct vm *vm, struct pid to)
 {
     struct rt *rt = vm->shared->rt;
     if (!nodes_is_self(&rt->nodes, to.node))
-        return remote_length(vm, remote_key(vm, to, NULL));
+        return remote_length(vm, remote_key(vm, to, NULL), NULL);
 
     const struct slot *slot = table_find(&rt->table, to);
     return slot && table_is_busy(slot) ? table_messages(slot) : 0;
@@ -100,16 +100,19 @@ static bool begin_local(struct vm *vm, struct slot *receiver)
     if (!table_is_busy(receiver) || depends_on(vm, receiver, vm->running->proc->slot))
         return false;
 
-    return begin(vm, (struct pause){.kind = PAUSE_LOCAL,
-                                    .receiver = receiver,
-                                    .taken = table_taken(receiver),
-                                    .length = table_messages(receiver)});
+    /* Senders that only replaced what is taken would keep a mailbox nearly full, and the latest of them would get
+     * every free place. This sender therefore waits for one more. On another node that is always so, because the
+     * announced length lacks the sender's own message. */
+    uint32_t length = table_messages(receiver) - table_is_nearly_full(receiver);
+    return begin(
+        vm, (struct pause){
+                .kind = PAUSE_LOCAL, .receiver = receiver, .taken = table_taken(receiver), .length = length});
 }
 
 static bool begin_remote(struct vm *vm, struct pid to, const struct named_dest *name)
 {
     uint64_t key = remote_key(vm, to, name);
-    uint32_t length = remote_length(vm, key);
+    uint32_t length = remote_length(vm, key, NULL);
     return length && begin(vm, (struct pause){.kind = PAUSE_REMOTE, .key = key, .length = length});
 }
 
@@ -183,7 +186,7 @@ static bool is_needed(const struct vm *vm, const struct co *co, uint64_t paused_
         return is_local_pause_needed(vm, co, paused_ms);
     if (co->pause.kind == PAUSE_ROUTER)
         return is_router_pause_needed(vm, co);
-    return remote_length(vm, co->pause.key) >= co->pause.length;
+    return remote_length(vm, co->pause.key, NULL) >= co->pause.length;
 }
 
 static uint64_t longest_pause_ms(const struct co *co)
@@ -193,27 +196,44 @@ static uint64_t longest_pause_ms(const struct co *co)
     return co->pause.kind == PAUSE_LOCAL ? MAILBOX_STUCK_MS : MAILBOX_STUCK_MS / 2;
 }
 
-bool pressure_keeps_pausing(struct vm *vm, struct co *co)
+/* Called when a pause that is still needed has lasted its longest time. Marks a local receiver that has made no
+ * progress as stuck. Returns true if the pause must begin again: each sender that gives up adds a message, so many
+ * of them would overflow a mailbox that is nearly full. */
+static bool renew(struct vm *vm, struct co *co, uint64_t paused_ms)
 {
     struct pause *pause = &co->pause;
-    uint64_t paused_ns = env_now_ns(vm->shared->rt->env) - pause->began_ns, paused_ms = paused_ns / NS_PER_MS;
+    bool is_nearly_full = false;
 
-    bool is_still_needed = is_needed(vm, co, paused_ms);
-    if (is_still_needed && paused_ms < longest_pause_ms(co)) {
-        vm->running = co;
-        vm_set_current(vm, co->proc);
-        wait_for_check(vm, co, paused_ns);
-        vm->running = NULL;
-        vm_set_current(vm, NULL);
-        process_end_turn(vm->thread, co->proc);
-        return true;
-    }
-
-    if (is_still_needed && pause->kind == PAUSE_LOCAL) {
+    if (pause->kind == PAUSE_REMOTE) {
+        (void)remote_length(vm, pause->key, &is_nearly_full);
+    } else if (pause->kind == PAUSE_LOCAL) {
         struct slot *receiver = pause->receiver;
-        if (table_taken(receiver) == pause->taken || table_crawls(receiver, pause->taken, paused_ms))
+        if (table_taken(receiver) == pause->taken || table_crawls(receiver, pause->taken, paused_ms)) {
             table_set_stuck(receiver);
+            return false;
+        }
+        is_nearly_full = table_is_nearly_full(receiver);
+        pause->taken = table_taken(receiver);
     }
-    pause->kind = PAUSE_NONE;
-    return false;
+
+    pause->began_ns = env_now_ns(vm->shared->rt->env);
+    return is_nearly_full && !pressure_has_deadline(co->proc);
+}
+
+bool pressure_keeps_pausing(struct vm *vm, struct co *co)
+{
+    uint64_t paused_ns = env_now_ns(vm->shared->rt->env) - co->pause.began_ns,
+             paused_ms = paused_ns / NS_PER_MS;
+    if (!is_needed(vm, co, paused_ms) || (paused_ms >= longest_pause_ms(co) && !renew(vm, co, paused_ms))) {
+        co->pause.kind = PAUSE_NONE;
+        return false;
+    }
+
+    vm->running = co;
+    vm_set_current(vm, co->proc);
+    wait_for_check(vm, co, paused_ns);
+    vm->running = NULL;
+    vm_set_current(vm, NULL);
+    process_end_turn(vm->thread, co->proc);
+    return true;
 }

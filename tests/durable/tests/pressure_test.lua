@@ -51,6 +51,12 @@ test("a slow receiver on another node loses nothing, by pid, by name and by addr
   end
 end)
 
+test("a sender that has to wait for the link also waits for the receiver", function()
+  local pid = dozor.spawn("consumer", { { wait_ms = 1000 } }, { node = test.start_node() })
+  flood(pid, 80, FILE:rep(4))
+  test.equal(count_of(pid), 80)
+end)
+
 test("each of many busy receivers on another node is protected", function()
   local node = test.start_node()
   in_parallel(40, function()
@@ -61,6 +67,20 @@ test("each of many busy receivers on another node is protected", function()
     end
     test.equal(count_of(pid), 4000)
   end)
+end)
+
+test("several senders take turns at a slow receiver, on any node", function()
+  for _, node in ipairs { dozor.node(), test.start_node() } do
+    local pid = dozor.spawn("consumer", { { wait_ms = 200 } }, { node = node, mailbox_limit = 2400 })
+    flood(pid, 1000)
+    in_parallel(40, function()
+      for _ = 1, 120 do
+        dozor.cast(pid, "work")
+        dozor.sleep(5)
+      end
+    end)
+    test.equal(count_of(pid), 5800)
+  end
 end)
 
 test("a stuck receiver on another node holds up its sender for a few seconds, once", function()
@@ -122,6 +142,24 @@ test("the router feeds a child that has started late at that child's pace", func
   local address = dozor.address("late", "c")
   flood(address, 3 * LIMIT)
   test.equal(count_of(address), 3 * LIMIT)
+end)
+
+test("a backlog that exceeds the link comes back whole when its child on another node restarts", function()
+  local tally = dozor.spawn "consumer"
+  local child = { id = "c", behavior = "consumer", args = { { wait_ms = 20, next = tally } }, node_selector = { node = test.start_node() } }
+  dozor.supervisor.start_shared { name = "index", children = { child } }
+  local address, sent = dozor.address("index", "c"), 0
+  test.equal(count_of(address), 0)
+
+  for _, size in ipairs { 100000, 4000 } do
+    local count = math.floor(60 * 2 ^ 20 / size)
+    flood(address, count, FILE:sub(1, size))
+    dozor.supervisor.restart_child("index", "c")
+
+    sent = sent + count
+    count_of(address)
+    test.eventually(function() return count_of(tally) == sent end)
+  end
 end)
 
 test("a sender waits while the router's queues keep moving", function()

@@ -16,8 +16,8 @@ function M.handle_cast(message, state)
   state.count = state.count + 1
   if options.gate and state.count == 1 then dozor.call(options.gate, "pass", "infinity") end
   if options.per_ms and state.count % options.per_ms == 0 then dozor.sleep(1) end
-  if options.wait_ms and state.count <= (options.waits or math.huge) then dozor.sleep(options.wait_ms) end
   if options.next and state.count <= (options.most or math.huge) then dozor.cast(options.next, message) end
+  if options.wait_ms and state.count <= (options.waits or math.huge) then dozor.sleep(options.wait_ms) end
 end
 
 function M.handle_call(_, state)

@@ -50,7 +50,7 @@ static uint32_t announced(struct scene *s)
 {
     struct rt *rt = &s->w.hosts[0].runtime.rt;
     uint64_t key = busy_mailboxes_key(&rt->nodes, s->receiver.node, busy_mailboxes_id(s->receiver, NULL, 0));
-    uint32_t length = rt->ports.busy_length(rt->ports.remote, key);
+    uint32_t length = rt->ports.busy_length(rt->ports.remote, key, NULL);
     assert_int_equal(atomic_load(&rt->busy_remote_count), length > 0);
     return length;
 }
@@ -133,7 +133,7 @@ static void each_further_waiting_node_may_overdraw_half_of_the_limit(void **stat
 
 static void malformed_announcement_is_refused(void **state)
 {
-    static const uint8_t too_short[] = {0x92, 1, 1}, negative[] = {0x93, 1, 1, 0xff};
+    static const uint8_t too_short[] = {0x92, 1, 1}, negative[] = {0x94, 1, 1, 0xff, 0};
     struct scene s;
     (void)state;
     begin(&s, NET_VERSION_NEWEST, 0);

@@ -59,6 +59,7 @@ code_cannot_put_an_undefined_variable_into_a_table() {
 main.lua:2 local options = { user = nobody }
 options.lua:1 require "options"
 options.lua:1 dofile "options.lua"
+options.lua:1 loadfile "options.lua" ()
 tree.lua:1 dozor.behaviors.get "tree"
 late.lua:1 dozor.spawn "late"
 CASES
@@ -66,6 +67,54 @@ CASES
   write a_test.lua <<<'require "dozor.test" ("starts", function() return { user = nobody } end)'
   run 1 "$dozor" test a_test.lua
   expect out "'nobody' is not defined"
+}
+
+a_file_that_a_config_includes_is_guarded_wherever_it_is() {
+  local code
+  write share/lua-apps/who.lua <<<'return { function() end, user = nobody }'
+  for code in "loadfile '../who.lua' ()" "dofile '../who.lua'" "dofile '$work/share/lua-apps/who.lua'" \
+    "package.path = '$work/share/lua-apps/?.lua' require 'who'"; do
+    write share/lua-apps/app/cluster.lua <<<"$code return { nodes = { { id = '$node' } } }"
+    run 1 env -C share/lua-apps/app "$dozor" check cluster.lua
+    expect err "who.lua:1: 'nobody' is not defined"
+  done
+}
+
+data_that_a_config_includes_is_as_strict_as_the_config_but_a_library_is_not() {
+  local code include
+  for code in 'local count = TWO return { workers = count }' 'return { workers = tonumber(TWO) }'; do
+    write part.lua <<<"$code"
+    for include in 'require "part"' 'dofile "part.lua"' '{ workers = require("part").workers }'; do
+      config "host = $include"
+      run 1 "$dozor" check cluster.lua
+      expect err "part.lua:1: 'TWO' is not defined"
+    done
+  done
+
+  write library.lua <<<'local ngx, kind = ngx, type(love) return { count = function() return 1, err end }'
+  write part.lua <<<'local big = true return { utf8 = utf8, count = big and COUNT or 1, rest = not big and tonumber(REST) }'
+  config 'host = { workers = require("library").count() + require("part").count }'
+  run 0 "$dozor" check cluster.lua
+  has_no_warning
+}
+
+a_global_with_a_pasted_character_cannot_be_read_or_assigned() {
+  local code
+  for code in 'local user = “nobody”' 'local user = ‘nobody’ or 1' "local user; $no_break${no_break}user = 1" \
+    "local user; ${mark}user = 1" $'print(user\xe2\x80\x8b)'; do
+    script "$code"
+    run 1 "$dozor" run main.lua
+    expect err "main.lua:2: '"
+    expect err "replace any no-break space"
+  done
+
+  write cluster.lua <<<"local count; ${no_break}count = 1 return { nodes = { { id = '$node' } }, host = { workers = count } }"
+  run 1 "$dozor" check cluster.lua
+  expect err "cluster.lua:1: '${no_break}count' is not defined"
+
+  script "if not dozor then ${no_break}x = 1 end počet = 1 print(_G.počet, loadfile('stop.lua', 't', {}) ~= nil)"
+  run 0 "$dozor" run main.lua
+  expect out $'1\ttrue'
 }
 
 check_fails_in_code_that_it_runs_and_warns_of_the_rest() {
@@ -254,6 +303,9 @@ a_start_that_times_out_names_the_pattern_of_ready_line() {
 run_tests \
   a_config_cannot_use_an_undefined_variable \
   code_cannot_put_an_undefined_variable_into_a_table \
+  a_file_that_a_config_includes_is_guarded_wherever_it_is \
+  data_that_a_config_includes_is_as_strict_as_the_config_but_a_library_is_not \
+  a_global_with_a_pasted_character_cannot_be_read_or_assigned \
   check_fails_in_code_that_it_runs_and_warns_of_the_rest \
   a_global_that_may_be_nil_or_is_defined_later_keeps_working \
   a_behaviour_with_a_late_global_still_cannot_create_one \

@@ -66,15 +66,14 @@ function M.compile_error(source, path, err)
   return token and token:find "[\128-\255]" and err .. "; " .. undefined.NOT_ASCII or err
 end
 
---- Applies `undefined.guard` to a file of the project, but not to a rock, which its user cannot mend. Returns
---- the chunk.
+--- Applies `undefined.guard` to a file, but not to a rock, which its user cannot mend. Returns the chunk.
 ---@param chunk function
 ---@param path string
 ---@return function
-function M.guard_project_file(chunk, path)
-  local _, is_in_project = sources.file_of(path)
-  local is_rock = ("/" .. path):find "/share/lua" -- the project's folder may be the home folder, or "/"
-  return is_in_project and not is_rock and undefined.guard(chunk) or chunk
+local function guard_file(chunk, path)
+  path = "/" .. path
+  local is_rock = path:find "/share/lua/%d" or path:find "/share/luajit" or path:find "/lua_modules/"
+  return is_rock and chunk or undefined.guard(chunk)
 end
 
 --- Returns the chunk of a module, or raises the error that the standard `require` would.
@@ -120,7 +119,7 @@ local is_attributed = setmetatable({}, { __mode = "k" })
 ---@param chunk function
 function M.run_file(chunk, ...)
   local before = list_hooks()
-  local value = chunk(...)
+  local value = undefined.note_result(chunk, chunk(...))
 
   for hook, effect in pairs(list_hooks()) do
     if not (before[hook] or is_attributed[hook] or runtime_settings.is_own_hook[hook]) then
@@ -178,7 +177,7 @@ local function search(name, release)
   end
   sources.note_input(copy, "source", name)
 
-  local chunk = M.guard_project_file(setfenv(M.compile(name, source, path), new_environment(copy)), path)
+  local chunk = guard_file(setfenv(M.compile(name, source, path), new_environment(copy)), path)
   return sources.track(function() return run(copy, chunk, name) end, copy)
 end
 
@@ -186,7 +185,7 @@ end
 local function search_disk(name)
   local path, tried = package.searchpath(name, package.path)
   local source = path and snapshots.read(path)
-  return path and source and M.guard_project_file(M.compile(name, source, path), path) or tried
+  return path and source and guard_file(M.compile(name, source, path), path) or tried
 end
 
 --- True if `package.preload` has a loader for the module that the user's code has installed, rather than
@@ -443,7 +442,9 @@ local function observe_files()
     else
       chunk, err = loadfile(path, ...)
     end
-    if not err then return chunk end
+    -- An environment that the caller has passed is the caller's own, and stays as it is.
+    if chunk then return debug.getfenv(chunk) == _G and guard_file(chunk, path or "stdin") or chunk end
+    ---@cast err string
 
     -- The error may be that the file cannot be opened or read. A pipe cannot be read twice.
     local may_read = not text and type(path) == "string" and not err:find "^cannot " and core.file_size(path)

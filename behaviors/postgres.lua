@@ -20,7 +20,8 @@
 --- and bytea become Lua values, and arrays become lists with dozor.json.null for NULL. All other types are
 --- returned as strings. So is a bigint, a numeric or an integer inside JSON if a Lua number cannot represent
 --- all of its digits, and JSON that is nested more than 60 levels deep. Fractions inside JSON are rounded.
---- Two columns with one name and different values raise `bad_argument`, after the statement has run.
+--- Two columns with one name raise `bad_argument`, after the statement has run, if their values differ or
+--- only one is NULL. Computed columns that are named after a volatile function, such as setval, are exempt.
 ---
 --- Sessions: a connection is reset after each `query` outside a transaction, and after each transaction.
 --- Settings, advisory locks, temporary tables, cursors and prepared statements last only until then. If the

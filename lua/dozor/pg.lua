@@ -43,6 +43,8 @@ local CANCEL_ON_CLOSE = "SET client_connection_check_interval = 50;"
 local RESET = "CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DEALLOCATE ALL;"
   .. "UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock_all(); DISCARD TEMP; DISCARD SEQUENCES;"
 
+local VOLATILE_QUERY = "SELECT 1 FROM pg_catalog.pg_proc WHERE proname = $1 AND provolatile = 'v' LIMIT 1"
+
 local TYPE_QUERY = [[SELECT typbasetype AS base, typelem AS element, typdelim::text AS delimiter,
   typoutput = 'pg_catalog.array_out'::regproc AS is_array FROM pg_catalog.pg_type WHERE oid = $1]]
 
@@ -65,6 +67,7 @@ local function one_line(text) return (text:gsub("%s+", " "):gsub(" $", "")) end
 ---@field keeps_settings? true the session is not configured, because a pooler may pass it on
 ---@field private setup string the statements that configure a new or reset session
 ---@field private types table<integer, dozor.pg.Type> a cache of the server's types, by OID
+---@field private volatile table<string, boolean> by name: true if the server has such a volatile function
 ---@field private is_demoted? boolean the server has refused a write, so another server may now be the primary
 local Connection = {}
 Connection.__index = Connection
@@ -222,22 +225,38 @@ local function error_of(result)
   return message and failure("sql_error", message, fields)
 end
 
---- True if the column would replace a different value of an earlier column that has the same name. The keys
---- of a join are equal, and nobody reads the results of several calls of set_config.
-local function replaces_a_value(result, column, name, text)
-  if name == "set_config" then return false end
-
-  for earlier = 0, column - 1 do
-    local is_namesake = text_of(lib.PQfname(result, earlier)) == name
-      and lib.PQgetisnull(result, 0, earlier) == 0
-    if is_namesake and text_of(lib.PQgetvalue(result, 0, earlier)) ~= text then return true end
+--- Returns each column whose name an earlier column has too, as `{ name, earlier, later }`.
+local function find_namesakes(result)
+  local columns, namesakes = {}, {}
+  for column = 0, lib.PQnfields(result) - 1 do
+    local name = text_of(lib.PQfname(result, column))
+    if columns[name] then
+      table.insert(namesakes, { name = name, earlier = columns[name], later = column })
+    end
+    columns[name] = column
   end
-  return false
+  return namesakes
+end
+
+--- Sets `differs` and `is_stored` in each pair of namesakes whose values differ in this row.
+local function compare_namesakes(namesakes, result)
+  for _, pair in ipairs(namesakes) do
+    local a, b = pair.earlier, pair.later
+    local is_same = lib.PQgetisnull(result, 0, a) == lib.PQgetisnull(result, 0, b)
+      and text_of(lib.PQgetvalue(result, 0, a)) == text_of(lib.PQgetvalue(result, 0, b))
+    if not is_same then
+      pair.differs = true
+      pair.is_stored = lib.PQftable(result, a) ~= 0 or lib.PQftable(result, b) ~= 0
+    end
+  end
 end
 
 --- Appends a row to `outcome.rows`. A value whose type has not been looked up yet stays a string, and is
 --- listed in `outcome.undecoded`.
 local function add_row(outcome, result, types)
+  outcome.namesakes = outcome.namesakes or find_namesakes(result)
+  compare_namesakes(outcome.namesakes, result)
+
   local row = {}
   outcome.bytes = outcome.bytes + 8
   for column = 0, lib.PQnfields(result) - 1 do
@@ -247,8 +266,6 @@ local function add_row(outcome, result, types)
       if outcome.bytes > MAX_RESULT_BYTES then fail_too_large() end
 
       local oid, value = lib.PQftype(result, column), ffi.string(lib.PQgetvalue(result, 0, column), length)
-      if row[name] ~= nil and replaces_a_value(result, column, name, value) then outcome.ambiguous = name end
-
       local known = types[oid]
       if not known then
         table.insert(outcome.undecoded, { row = row, name = name, text = value, oid = oid })
@@ -278,7 +295,7 @@ local function take_result(outcome, result, types)
     outcome.undecoded = {}
     outcome.bytes = 0
     outcome.command = nil
-    outcome.ambiguous = nil
+    outcome.namesakes = nil
   end
 
   if status == SINGLE_TUPLE then return add_row(outcome, result, types) end
@@ -296,14 +313,7 @@ local function execute(self, sql, texts, count, deadline)
   local outcome = { rows = json.list(), undecoded = {}, bytes = 0 }
   send(self, sql, texts, count, deadline)
   read_results(self, outcome, take_result, deadline)
-  if outcome.error then return outcome end
-  if not outcome.command then fail_lost(self) end
-
-  if outcome.ambiguous then
-    local text =
-      "the result has two different columns named '%s'; rename one with AS. The statement was executed"
-    outcome.error = failure("bad_argument", text:format(outcome.ambiguous))
-  end
+  if not outcome.error and not outcome.command then fail_lost(self) end
   return outcome
 end
 
@@ -339,6 +349,25 @@ local function decode_rest(self, outcome, deadline)
     local is_replaced = field.row[field.name] ~= field.text -- a later column may have the same name
     if decode and not is_replaced then field.row[field.name] = decode(field.text) end
     if i % ROWS_PER_TURN == 0 then io.sleep(0) end
+  end
+end
+
+--- Returns an error if a row has lost one of two columns with the same name. The result of a function that is
+--- called for its effect, such as setval, may be lost. The server names that column after the function, and
+--- lists the function as volatile.
+local function refuse_lost_column(self, outcome, deadline)
+  for _, pair in ipairs(outcome.namesakes or {}) do
+    local name, volatile = pair.name, self.volatile
+    if pair.differs and not pair.is_stored and not volatile[name] then
+      local lookup_deadline = math.max(deadline, core.now() + TYPE_LOOKUP_MS)
+      volatile[name] = execute(self, VOLATILE_QUERY, { name }, 1, lookup_deadline).rows[1] ~= nil
+    end
+
+    if pair.differs and (pair.is_stored or not volatile[name]) then
+      local text =
+        "the result has two different columns named '%s'; rename one with AS. The statement was executed"
+      return failure("bad_argument", text:format(name))
+    end
   end
 end
 
@@ -390,6 +419,7 @@ end
 
 local function set_up(self, deadline)
   self.types = setmetatable({}, { __index = pg_values.TYPES })
+  self.volatile = {}
   if self.keeps_settings then return end
 
   self.setup = SETUP .. CANCEL_ON_CLOSE
@@ -424,6 +454,7 @@ end
 local function open_and_execute(self, sql, texts, count, deadline)
   open(self, deadline)
   local outcome = execute(self, sql, texts, count, deadline)
+  outcome.error = outcome.error or refuse_lost_column(self, outcome, deadline)
   if not outcome.error then decode_rest(self, outcome, deadline) end
   return outcome
 end

@@ -44,7 +44,12 @@ describe("a query", function()
     for _, sql in ipairs { "SELECT 1 AS a, 2 AS a", "SELECT false AS a, NULL AS a, 1 AS b, true AS a", "SELECT 1 AS a, generate_series(1, 2) AS a" } do
       contains(raises("bad_argument", query, db, sql).message, "two different columns named 'a'; rename one with AS")
     end
-    equal(query(db, "SELECT 1 AS a, 1 AS a, NULL AS a"), { { a = 1 } })
+    for _, sql in ipairs { "SELECT 1 AS a, NULL AS a", "SELECT NULL AS a, '' AS a", "SELECT count(1), count(NULL)" } do
+      raises("bad_argument", query, db, sql)
+    end
+    equal(query(db, "SELECT 1 AS a, 1 AS a, NULL AS b, NULL AS b"), { { a = 1 } })
+    equal(#query(db, "CREATE TEMP SEQUENCE a; CREATE TEMP SEQUENCE b; SELECT setval('a', 5), setval('b', 9)"), 1)
+    raises("bad_argument", query, db, "CREATE TEMP TABLE t AS SELECT generate_series(1, 2) AS setval; SELECT * FROM t, t AS u")
     equal(query(db, "SELECT 1 AS a, 2 AS a; SELECT 3 AS a"), { { a = 3 } })
     equal(#query(db, "SELECT set_config('app.a', '1', true), set_config('app.b', '2', true)"), 1)
   end)

@@ -31,6 +31,7 @@ char *PQresultErrorField(const PGresult *, int);
 int PQntuples(const PGresult *);
 int PQnfields(const PGresult *);
 char *PQfname(const PGresult *, int);
+unsigned PQftable(const PGresult *, int);
 unsigned PQftype(const PGresult *, int);
 char *PQgetvalue(const PGresult *, int, int);
 int PQgetlength(const PGresult *, int, int);

@@ -457,12 +457,23 @@ static bool is_json(const struct http *h)
            (len > 5 && ascii_casecmp(type + len - 5, "+json", 5) == 0);
 }
 
-/* Some clients put their character set into this header. */
+/* True if any line of Content-Encoding lists a coding other than identity. */
 static bool is_encoded(const struct http *h)
 {
-    const struct field *f = find(h, "content-encoding");
-    return f && f->value.len > 0 && !has_value(h, "content-encoding", "identity") &&
-           !has_value(h, "content-encoding", "utf-8");
+    for (const struct field *f = h->fields; f < h->fields + h->count; f++) {
+        if (!is_named(h, f, "content-encoding"))
+            continue;
+
+        for (const char *at = text_of(h, f->value), *end = at + f->value.len; at < end; at++) {
+            const char *word = at;
+            while (at < end && *at != ',' && *at != ' ' && *at != '\t')
+                at++;
+            size_t len = (size_t)(at - word);
+            if (len > 0 && (len != strlen("identity") || ascii_casecmp(word, "identity", len) != 0))
+                return true;
+        }
+    }
+    return false;
 }
 
 static void build_refusal(struct build *b, int status, const char *why, struct parsed *out)
@@ -482,11 +493,6 @@ static void build_message(struct build *b, const struct http *h, struct parsed *
     size_t len = chunked ? h->chunks.len : h->body.len, at, begin = b->buf->len;
     const char *why;
     bool json = len > 0 && !h->skips_json && is_json(h);
-    if (json && is_encoded(h)) {
-        build_refusal(b, HTTP_STATUS_UNSUPPORTED_MEDIA_TYPE, "a JSON body must not have a Content-Encoding",
-                      out);
-        return;
-    }
 
     struct target target = split_target(text_of(h, h->target), h->target.len);
     build_map(b, 5u + json + target.is_escaped);
@@ -508,6 +514,12 @@ static void build_message(struct build *b, const struct http *h, struct parsed *
     b->err = 0;
     if (err == ERR_TOOLARGE && why) {
         build_refusal(b, HTTP_STATUS_PAYLOAD_TOO_LARGE, why, out);
+        return;
+    }
+    /* The header alone is no reason to refuse, because some clients put their character set into it. */
+    if (is_encoded(h)) {
+        build_refusal(b, HTTP_STATUS_UNSUPPORTED_MEDIA_TYPE,
+                      "the body is not JSON, and the server decodes no Content-Encoding", out);
         return;
     }
     snprintf(out->why, sizeof out->why, "invalid JSON in the request body at byte %zu: %s", at + 1,

@@ -111,7 +111,6 @@ static int write_headers(struct buf *out, const struct reply *a, struct given *g
             given->is_events = begins_with(r, "text/event-stream");
         }
         given->is_encoded |= name_equals(&name, "content-encoding");
-        given->has_date |= name_equals(&name, "date");
         given->has_upgrade |= name_equals(&name, "upgrade");
         given->has_websocket_version |= name_equals(&name, "sec-websocket-version");
 
@@ -125,8 +124,12 @@ static int write_headers(struct buf *out, const struct reply *a, struct given *g
 
         uint32_t times = 1;
         (void)read_array(&r, &times); /* a list repeats the header, as Set-Cookie needs */
-        while (!err && times-- > 0)
-            err = write_header(out, &name, &r);
+        bool is_date = name_equals(&name, "date");
+        while (!err && times-- > 0) {
+            /* A response has only one date (RFC 9110, 5.3), so any further one is dropped. */
+            err = is_date && given->has_date ? read_skip(&r, NULL, NULL) : write_header(out, &name, &r);
+            given->has_date |= is_date;
+        }
     }
     return err;
 }

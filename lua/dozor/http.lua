@@ -319,8 +319,16 @@ local function no_route(allowed)
   return M.response { status = 405, headers = headers, body = "Method Not Allowed" }
 end
 
+--- True if Content-Encoding lists a coding other than identity, as for `is_encoded` in core/serve/http.c.
+local function is_encoded(headers)
+  for coding in (headers["content-encoding"] or ""):lower():gmatch "[^, \t]+" do
+    if coding ~= "identity" then return true end
+  end
+  return false
+end
+
 --- Sets `request.json` if the body is JSON, unless the server has already decoded it as the route needs it.
---- Raises `invalid_input` for invalid JSON.
+--- Raises `invalid_input` for invalid JSON, or returns a response with status 415 if it may be compressed.
 local function decode_body(route, request)
   local body, headers = request.body, request.headers
   if not body or body == "" then return end
@@ -334,17 +342,11 @@ local function decode_body(route, request)
   end
 
   if result.code ~= "bad_argument" then error(result, 0) end
+  if is_encoded(headers) then
+    local text = "the body is not JSON, and the server decodes no Content-Encoding\n"
+    return M.response { status = 415, body = text }
+  end
   error(http_errors.invalid_input("the request body has " .. result.message))
-end
-
---- Some clients put their character set into Content-Encoding.
-local IS_PLAIN = { [""] = true, identity = true, ["utf-8"] = true }
-
---- The server decompresses nothing, so it cannot read JSON that has a Content-Encoding.
-local function is_encoded_json(request)
-  local coding = request.headers and request.headers["content-encoding"]
-  if not coding or IS_PLAIN[coding:lower()] then return false end
-  return (request.body or "") ~= "" and http_json.is_json(request.headers["content-type"])
 end
 
 --- Runs a route. `before` runs first, so that the body of an unauthenticated request is never decoded.
@@ -364,11 +366,9 @@ local function run(route, before, request, state, from)
     if status then return M.response { status = status, body = body } end
   end
 
-  if is_encoded_json(request) then
-    return M.response { status = 415, body = "a JSON body must not have a Content-Encoding\n" }
-  end
+  local refusal = decode_body(route, request)
+  if refusal then return refusal end
 
-  decode_body(route, request)
   if route.validate then route.validate(request.json) end
   return route.handler(request, state, from)
 end

@@ -328,17 +328,26 @@ describe("http_server", function()
     stop(server)
   end)
 
-  it("refuses JSON that has a Content-Encoding, and passes any other such body on", function()
+  it("refuses JSON that has a Content-Encoding only if it does not parse, and passes any other such body on", function()
     dozor.behaviors.register("spec_any", { init = function() return {} end, handle_call = function() return "ok" end })
     for _, behavior in ipairs { "spec_page", "spec_any" } do
       local server = dozor.spawn("http_server", { { port = 0, behavior = behavior } })
       local c = client.connect(http_server.port(server))
-      local function post(type, coding)
-        local text = "POST /echo HTTP/1.1\r\nHost: spec\r\nContent-Type: %s\r\nContent-Encoding: %s\r\nContent-Length: 1\r\n\r\n1"
-        return (receive(c:send(text:format(type, coding))))
+      local function post(type, coding, body)
+        local text = "POST /echo HTTP/1.1\r\nHost: spec\r\nContent-Type: %s\r\nContent-Encoding: %s\r\nContent-Length: 1\r\n\r\n%s"
+        return (receive(c:send(text:format(type, coding:gsub("\n", "\r\nContent-Encoding: "), body))))
       end
-      equal({ post("application/json", "gzip"), post("application/json", "Identity"), post("text/csv", "gzip") }, { 415, 200, 200 })
-      equal(post("application/json", "UTF-8"), 200)
+      for coding, status in pairs {
+        gzip = 415,
+        utf8 = 415,
+        ["identity\ngzip"] = 415,
+        ["identity,gzip"] = 415,
+        ["Identity\nidentity"] = 400,
+        ["identity , identity"] = 400,
+        [""] = 400,
+      } do
+        equal({ post("application/json", coding, "\31"), post("application/json", coding, "1"), post("text/csv", coding, "\31") }, { status, 200, 200 })
+      end
       stop(server)
     end
   end)

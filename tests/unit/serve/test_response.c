@@ -33,6 +33,15 @@ static void only_a_marked_table_chooses_the_status(void **state)
           "HTTP/1.1 200 OK\r\n" DATE
           "Content-Type: application/json\r\nContent-Length: 14\r\n\r\n{\"status\":204}");
     CHECK("\x82\xa6status\xcc\xcc" MARK, 0, "HTTP/1.1 204 No Content\r\n" DATE "\r\n");
+
+    /* headers = { Date = { "x", "y" }, date = "z" }, and then headers = { date = {} } */
+    CHECK("\x83\xa6status\xcc\xcc\xa7headers\x82\xa4"
+          "Date\x92\xa1x\xa1y\xa4"
+          "date\xa1z" MARK,
+          0, "HTTP/1.1 204 No Content\r\nDate: x\r\n\r\n");
+    CHECK("\x83\xa6status\xcc\xcc\xa7headers\x81\xa4"
+          "date\x90" MARK,
+          0, "HTTP/1.1 204 No Content\r\n" DATE "\r\n");
 }
 
 static void an_invalid_status_becomes_a_500(void **state)

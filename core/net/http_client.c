@@ -123,7 +123,7 @@ struct http_transfer {
     struct curl_slist *headers;
     enum stage stage;
     size_t head_bytes;
-    unsigned codings; /* layers of compression that the headers have announced */
+    unsigned codings; /* the codings that the headers have listed, known or not */
     struct http_decoder decoder;
     struct http_result result;
     char message[CURL_ERROR_SIZE];
@@ -203,10 +203,13 @@ static void add_coding(struct http_transfer *t, const char *name, size_t len, bo
     if (len == 0 || equals_ignoring_case(name, len, "chunked") || equals_ignoring_case(name, len, "identity"))
         return;
 
-    t->decoder.coding = http_codecs_find(&t->client->curl.codecs, name, len);
-    if (++t->codings > 1)
+    enum http_coding coding = http_codecs_find(&t->client->curl.codecs, name, len);
+    if (coding != CODING_NONE)
+        t->decoder.coding = coding;
+
+    if (++t->codings > 1 && t->decoder.coding != CODING_NONE)
         FAIL(t, ERR_CONNECT, "the response is compressed more than once");
-    else if (is_transfer && t->decoder.coding == CODING_NONE)
+    else if (is_transfer && coding == CODING_NONE)
         FAIL(t, ERR_CONNECT, "the response has an unknown Transfer-Encoding");
 }
 
@@ -656,14 +659,17 @@ static void finish(struct http_client *c, struct http_transfer *t, CURLcode err)
         describe_failure(&c->curl, t, err);
     else if (t->stage != STAGE_BODY) /* libcurl accepts any response that has a status line */
         FAIL(t, ERR_CONNECT, "the connection closed before the end of the response's headers");
-    else if (t->decoder.is_mid_stream)
-        FAIL(t, ERR_CONNECT, "the compressed response body is incomplete");
 
-    if (!err) { /* libcurl keeps the connection, even after those two failures */
+    if (!err) { /* libcurl keeps the connection, even after that failure */
         c->curl.easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &t->result.status);
         c->curl.easy_getinfo(t->easy, CURLINFO_REDIRECT_URL, &location);
         watch_idle(c, t);
     }
+
+    long status = t->result.status;
+    bool is_redirect = location && ((status >= 301 && status <= 303) || status == 307 || status == 308);
+    if (!err && t->decoder.is_mid_stream && !(is_redirect && t->request.follows_redirects))
+        FAIL(t, ERR_CONNECT, "the compressed response body is incomplete");
 
     if (location && !(t->result.location = mem_strndup(location, strlen(location))))
         FAIL(t, ERR_NOMEM, "out of memory");

@@ -29,6 +29,7 @@ struct http_outbound {
     const char *key_file;
     size_t max_body_bytes; /* maximum size of the response body after decompression */
     bool public_only;
+    bool follows_redirects; /* the caller discards the body of a redirect, so it may be incomplete */
 };
 
 struct http_result {

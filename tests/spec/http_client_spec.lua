@@ -173,6 +173,19 @@ describe("a request", function()
     end
   end)
 
+  it("returns a body with several unknown codings as it was sent", function()
+    for _, label in ipairs { "text/plain; charset=utf-8", "UTF-8,aws-chunked", "utf-8\r\nContent-Encoding: utf-8" } do
+      equal(request(url_of((answering(response_text(200, "Content-Encoding: " .. label .. "\r\n", "hi"))))).body, "hi")
+    end
+  end)
+
+  it("follows a redirect whose compressed body is cut short, but never returns that body", function()
+    local headers = ("Content-Encoding: gzip\r\nLocation: %s\r\n"):format(url_of((answering(response_text(200, "", "hi")))))
+    local url = url_of((answering(response_text(302, headers, "\31\139\8\0"))))
+    equal(request(url).body, "hi")
+    contains(raises("connect_failed", request, { url = url, max_redirects = 0 }).message, "incomplete")
+  end)
+
   it("accepts a body that ends with the connection", function()
     equal(request(url_of((closing "HTTP/1.0 200 OK\n\nhi"))).body, "hi")
   end)
@@ -472,6 +485,7 @@ describe("a bad peer gives an error and leaks no descriptor", function()
     for _, headers in ipairs {
       "Content-Encoding: gzip,gzip\r\n",
       "Content-Encoding: gzip, aws-chunked\r\n",
+      "Content-Encoding: utf-8, none, gzip\r\n",
       "Content-Encoding: gzip\r\ncontent-encoding: GZIP\r\n",
       "Content-Encoding: gzip\r\nTransfer-Encoding: gzip\r\n",
     } do

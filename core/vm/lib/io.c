@@ -398,7 +398,8 @@ static int lookup_result(lua_State *L)
     return 2;
 }
 
-/* http_start(token, url, method, headers, body, ca_file, cert_file, key_file, max_body_bytes, public_only) ->
+/* http_start(token, url, method, headers, body, ca_file, cert_file, key_file, max_body_bytes, public_only,
+ * follows_redirects) ->
  * request */
 static int http_start(lua_State *L)
 {
@@ -411,6 +412,7 @@ static int http_start(lua_State *L)
         .key_file = lua_tostring(L, 8),
         .max_body_bytes = (size_t)luaL_checknumber(L, 9),
         .public_only = lua_toboolean(L, 10),
+        .follows_redirects = lua_toboolean(L, 11),
     };
     outbound.body = lua_tolstring(L, 5, &outbound.body_len);
 

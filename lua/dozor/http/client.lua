@@ -235,7 +235,8 @@ local function transfer(request, deadline)
     request.cert_file,
     request.key_file,
     request.max_body_bytes,
-    request.public_only
+    request.public_only,
+    request.max_redirects > 0
   )
 
   if outcome == "timeout" then fail_timeout(request) end

@@ -69,7 +69,7 @@ static inline bool utf8_is_valid(const uint8_t *s, size_t len)
     return true;
 }
 
-/* True if the character at `s` is a space, a control character, a no-break or zero-width space, or a byte order
+/* True if the character at `s` is a space of any width, a control character, a word joiner or a byte order
  * mark. False for an invalid sequence. */
 static inline bool utf8_is_invisible(const uint8_t *s, size_t len)
 {
@@ -78,7 +78,20 @@ static inline bool utf8_is_invisible(const uint8_t *s, size_t len)
         return false;
 
     uint32_t c = utf8_code_point(s, n);
-    return utf8_is_control(c) || c == ' ' || c == 0xa0 || c == 0x200b || c == 0xfeff;
+    return utf8_is_control(c) || c == ' ' || c == 0xa0 || c == 0x1680 || (c >= 0x2000 && c <= 0x200b) ||
+           c == 0x202f || c == 0x205f || c == 0x2060 || c == 0x3000 || c == 0xfeff;
+}
+
+/* True if the text has a straight quote, or a curly one (U+2018 to U+201F). */
+static inline bool utf8_has_quote(const char *text, size_t len)
+{
+    const uint8_t *s = (const uint8_t *)text;
+    for (size_t i = 0; i < len; i++) {
+        bool is_curly = i + 2 < len && s[i] == 0xe2 && s[i + 1] == 0x80 && (s[i + 2] & 0xf8) == 0x98;
+        if (is_curly || s[i] == '"' || s[i] == '\'')
+            return true;
+    }
+    return false;
 }
 
 /* Completes a sentence about a text for which utf8_has_stray_end is true. */

@@ -91,6 +91,12 @@ int attributes_set(struct term_copy *attributes, const char *text, struct buf *w
         return ERR_CONFIG;
     }
 
+    if (utf8_has_quote(text, key_len)) {
+        buf_printf(why, "the key %.*s has a quote; write KEY=VALUE without quotes around it", (int)key_len,
+                   text);
+        return ERR_CONFIG;
+    }
+
     build_map(&b, 1);
     build_string(&b, text, key_len);
     build_attribute(&b, value);

@@ -59,9 +59,30 @@ static bool resembles_url(const char *s, size_t len)
 /* True for libpq's "host=db port=5432", and for a value that has kept its quotes or an unexpanded reference. */
 static bool has_odd_first_part(const char *s, size_t len)
 {
-    for (size_t i = 0; i < len && s[i] != '/'; i++)
-        if (strchr(":=\"'$", s[i]))
+    size_t end = 0;
+    for (; end < len && s[end] != '/'; end++)
+        if (strchr(":=$", s[end]))
             return true;
+    return utf8_has_quote(s, end);
+}
+
+static bool is_blank(char c)
+{
+    return c == ' ' || c == '\t';
+}
+
+/* systemd and Docker keep a comment that follows a value in an environment file. A "#" that a slash follows may
+ * instead be in the name of a parent directory, as in "/srv/issue #2/data". */
+static bool has_comment(const char *s, size_t len)
+{
+    for (size_t i = 1; i < len; i++) {
+        if (s[i] != '#' || !is_blank(s[i - 1]))
+            continue;
+        if (!memchr(s + i, '/', len - i))
+            return true;
+        if (!starts_with(s, len, "./") && (!memchr(s, '/', i) || is_blank(s[i + 1])))
+            return true;
+    }
     return false;
 }
 
@@ -78,9 +99,8 @@ static int check_store(struct fields *x, const char *s, size_t len)
     if (starts_with(s, len, "shared:") && !memmem(s, len, "://", 3))
         return OK;
 
-    /* systemd and Docker keep a comment that follows a value in an environment file. */
-    if (memmem(s, len, " # ", 3))
-        return fields_fail(x, ERR_CONFIG, "the value has a comment after \" # \"; %s", advice);
+    if (has_comment(s, len))
+        return fields_fail(x, ERR_CONFIG, "the value has a comment that begins with \"#\"; %s", advice);
     if (is_postgres(s, len))
         return OK;
 

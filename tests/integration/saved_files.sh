@@ -197,21 +197,28 @@ a_no_break_space_in_code_is_named() {
 
 a_store_with_stray_characters_is_refused() {
   local store
-  for store in $'data\r' $'data\n' 'data ' ' data' "${mark}data" "data$no_break" $'memory\r' $'postgresql://db/a\r'; do
+  for store in $'data\r' $'data\n' 'data ' ' data' "${mark}data" "data$no_break" $'data\xe2\x80\xaf' $'data\xe3\x80\x80' \
+    $'data\xe2\x81\xa0' $'memory\r' $'postgresql://db/a\r'; do
     run 2 env DOZOR_STORE="$store" "$dozor" run stop.lua
     expect err "DOZOR_STORE: the value $stray"
     expect err "rename any directory"
   done
 
   # shellcheck disable=SC2016 # the reference must stay unexpanded
-  for store in '"data"' "'data'" '$(URL)' 'host=db' 'db:5432'; do
+  for store in '"data"' "'data'" '“data”' '$(URL)' 'host=db' 'db:5432'; do
     run 2 "$dozor" run --store "$store" stop.lua
     expect err "write ./ in front"
     run 0 "$dozor" run --store "./$store" stop.lua
   done
 
-  run 2 env DOZOR_STORE='data  # the disk' "$dozor" run stop.lua
-  expect err "DOZOR_STORE: the value has a comment"
+  for store in 'data  # the disk' 'data #prod' $'data\t# prod' './a/data #' 'data #a/b' "$work/data # was /srv"; do
+    run 2 env DOZOR_STORE="$store" "$dozor" run stop.lua
+    expect err "DOZOR_STORE: the value has a comment"
+  done
+  mkdir 'C # x' 'issue #2'
+  for store in './C # x/data' "$work/issue #2/data" 'C#'; do
+    run 0 "$dozor" run --store "$store" stop.lua
+  done
 
   config 'host = { store = "data\r" }'
   run 1 "$dozor" check cluster.lua
@@ -234,6 +241,11 @@ an_attribute_with_stray_characters_is_refused_but_a_list_may_have_spaces() {
   for attribute in $'role=core\r' 'role =core' 'role= core'; do
     run 2 env DOZOR_ATTRIBUTE="$attribute" "$dozor" run --node "$node" stop.lua
     expect err "DOZOR_ATTRIBUTE: the key or the value of 'role"
+  done
+
+  for attribute in '"role=core"' "'role=core,zone=eu'" '“role=core”'; do
+    run 2 env DOZOR_ATTRIBUTE="$attribute" "$dozor" run --node "$node" stop.lua
+    expect err "role has a quote"
   done
 
   config 'cluster = { attributes = { rack = 1, role = "core\r" } }'

@@ -27,6 +27,7 @@ local CALLS = {
     time = { "t", 1 },
   },
   http = {
+    allow_origin = {},
     binary = { "x" },
     close = {},
     event = { { data = "x" } },

@@ -20,8 +20,8 @@ local metatable_of, is_custom = debug.getmetatable, metatables.is_custom
 ---@field classes dozor.store.Class[]
 ---@field marks integer[] pairs of a position and an index of `classes`, or minus the table's first position
 
---- The class of each empty metatable that stands in for one which the code lacks. The next save keeps it.
-local missing = setmetatable({}, { __mode = "k" })
+--- The class of each metatable that stands in for a missing or a protected one. The next save keeps it.
+local stand_ins = setmetatable({}, { __mode = "k" })
 
 -- --------------------------------------------------------------------------------------------------- walk --
 
@@ -63,7 +63,7 @@ end
 --- Returns nil if another Lua state could not get such a metatable.
 ---@return dozor.store.Class?
 local function class_of(behavior, metatable)
-  local name = missing[metatable] or class_names.name_of(behavior, metatable)
+  local name = stand_ins[metatable] or class_names.name_of(behavior, metatable)
   if name then return name end
 
   local fields = {}
@@ -144,19 +144,25 @@ local function metatable_for(behavior, class)
   return metatable
 end
 
---- Joins the tables of a decoded state, and sets their metatables. Returns a name that the code lacks.
+--- Joins the tables of a decoded state, and sets their metatables. A protected one gets an unprotected copy
+--- at first, because `upgrade` and `restored` may set it again.
 ---@param behavior table
 ---@param identities dozor.store.Identities
 ---@param state table
 ---@param keeps_missing boolean such a class stays in the record, for code that has it
----@return string?
+---@return string? missing_name a name that the code lacks
+---@return fun(root: any)? protect replaces those copies, also that of `root`, into which the state was merged
 function M.restore(behavior, identities, state, keeps_missing)
-  local found, missing_name = {}, nil
+  local found, originals, missing_name = {}, {}, nil
   for i, class in ipairs(identities.classes) do
     local metatable, name = metatable_for(behavior, class)
     if not metatable and keeps_missing then
       metatable, missing_name = {}, name
-      missing[metatable] = class
+      stand_ins[metatable] = class
+    elseif metatable and rawget(metatable, "__metatable") ~= nil then
+      local copy = util.merge({}, metatable)
+      copy.__metatable, originals[copy], stand_ins[copy] = nil, metatable, class
+      metatable = copy
     end
     found[i] = metatable
   end
@@ -172,7 +178,15 @@ function M.restore(behavior, identities, state, keeps_missing)
     if found[mark] then debug.setmetatable(value, found[mark]) end
     return mark > 0
   end)
-  return missing_name
+  if not next(originals) then return missing_name end
+
+  return missing_name,
+    function(root)
+      for _, value in ipairs(util.append(tables, { root })) do
+        local original = originals[metatable_of(value)]
+        if original then debug.setmetatable(value, original) end
+      end
+    end
 end
 
 --- Whether the description was made for this data.

@@ -7,6 +7,7 @@
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
+local class_names = require "dozor.store.class_names"
 local diagnostics = require "dozor.runtime.diagnostics"
 local errors = require "dozor.runtime.errors"
 local identities = require "dozor.store.identities"
@@ -152,6 +153,7 @@ end
 ---@field known any[]
 ---@field fields any the saved fields, or the whole state
 ---@field is_upgraded? boolean the record was saved by an older version
+---@field protect? fun(state: any) restores the protection of metatables; to be called after `restored`
 
 --- Raises if the bytes are not a record's value.
 ---@param value string
@@ -217,8 +219,8 @@ end
 
 local STALE_IDENTITIES = "a record of '%s' was changed by another program or an older dozor, so its tables "
   .. "have lost their metatables and their sharing"
-local MISSING_CLASS = "a record of '%s' needs the metatable '%s', which the code lacks; restore that name, "
-  .. "or raise `version` and set a metatable in `upgrade`"
+local MISSING_CLASS = "a record of '%s' needs the metatable '%s', which the code lacks, or whose names lead "
+  .. "to different tables; restore those names, or raise `version` and set a metatable in `upgrade`"
 
 --- Gives a record's tables their metatables, and joins those that were one table.
 local function restore_identities(saved, behavior, is_current)
@@ -230,7 +232,8 @@ local function restore_identities(saved, behavior, is_current)
     return diagnostics.warn_once(STALE_IDENTITIES:format(saved.behavior))
   end
 
-  local missing = identities.restore(behavior, described, saved.fields, is_current)
+  local missing, protect = identities.restore(behavior, described, saved.fields, is_current)
+  saved.protect = protect
   if missing then diagnostics.report(MISSING_CLASS:format(saved.behavior, missing)) end
 end
 
@@ -282,6 +285,8 @@ end
 --- layout.
 ---@return dozor.store.Layout
 function M.layout(name, behavior)
+  class_names.prepare(behavior)
+
   local names = behavior.durable ~= true and behavior.durable or nil
   local head = head_of(name, behavior.version or 1, names or {})
   local layout =

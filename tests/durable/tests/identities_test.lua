@@ -124,6 +124,15 @@ test("such a metatable is only reported if `restored` may set it again", functio
   test.equal(after_restart(function(cart) return cart.lines end), { ["a b"] = {} })
 end)
 
+test("`restored` may set a protected metatable again, and the other objects stay protected", function()
+  start { durable = true, restored = function(cart) setmetatable(cart.a, Line).sum = cart.b:total() end }
+  run(function(cart) setmetatable(cart, Line).a, cart.b = line(1), line(2) end)
+  test.equal(
+    after_restart(function(cart) return { cart.a.sum, getmetatable(cart), getmetatable(cart.a), getmetatable(cart.b) } end),
+    { 4, "protected", "protected", "protected" }
+  )
+end)
+
 -- ------------------------------------------------------------------------------------------------------------------ other code
 
 local function value_of(behavior, state) return saved_state.value(saved_state.layout("cart", behavior), state) end
@@ -157,6 +166,50 @@ test("code that lacks a class reports it, and keeps it in the record for code th
 
   state.first.price = 3
   test.equal(fields_of(with, value_of(without, state)).first:total(), 6)
+end)
+
+--- Loads a behaviour whose `pick` returns a class. The classes come from the module `plans`, or from `class`.
+local function release(top, picked)
+  local function class(name) return { name = name, __index = function() return name end } end
+  package.loaded.plans = { Free = class "free", Paid = class "paid" }
+  local source = "local class, plans = ...; %s return { durable = true, pick = function() return %s end }"
+  return assert(loadstring(source:format(top, picked)))(class, package.loaded.plans)
+end
+
+local function save_object(behavior)
+  local layout = saved_state.layout("cart", behavior)
+  return saved_state.value(layout, { setmetatable({}, behavior.pick()) })
+end
+
+local TARIFFS = 'local T = { day = class "day", night = class "night" }; local now = T.day'
+local TWO = 'local A, B = class "a", class "b"; '
+
+-- Each case has the code that saves, the code that restores, and the class that comes back, if any.
+for _, case in ipairs {
+  { "an alias moves", { "local D = plans.Free", "D" }, { "local D = plans.Paid", "D" }, "free" },
+  { "an alias is removed", { "local D = plans.Free", "D" }, { "", "plans.Free" }, "free" },
+  { "an alias is renamed", { "local D = plans.Free", "D" }, { "local E = plans.Free", "E" }, "free" },
+  { "an exported alias moves", { "plans.D = plans.Free", "plans.D" }, { "plans.D = plans.Paid", "plans.D" }, "free" },
+  { "only a moved alias is left", { "local D = plans.Free", "D" }, { "plans.Free = nil; local D = plans.Paid", "D" } },
+  { "a field's alias moves", { TWO .. "local S = { d = A }", "S.d, A, B" }, { TWO .. "local S = { d = B }", "S.d, A, B" } },
+  { "a variable is reassigned", { TARIFFS, "(function() now = T.night; return now end)()" }, { TARIFFS, "now, T" }, "night" },
+  { "a key has a dot", { 'local K = { ["a.b:|#%"] = class "a" }', "select(2, next(K))" }, nil, "a" },
+  { "a list grows in front", { 'local K = { class "a" }', "K[1]" }, { 'local K = { class "b", class "a" }', "K[1]" }, "a" },
+  { "a list's item is edited", { 'local K = { class "a" }', "K[1]" }, { 'local K = { class "A" }', "K[1]" }, "A" },
+  { "a list changes altogether", { 'local K = { class "a" }', "K[1]" }, { 'local K = { class "b", class "A" }', "K[1]" } },
+} do
+  test("an object gets its own class, or a report, if " .. case[1], function()
+    local saved = saved_state.decode(save_object(release(unpack(case[2]))))
+    local object = saved_state.upgrade(saved, release(unpack(case[3] or case[2]))).fields[1]
+    test.equal({ object.class, (core.take_crashes()) }, { case[4], case[4] and 0 or 1 })
+  end)
+end
+
+test("a class that is made on first use cannot be saved", function()
+  test.raises("bad_message", save_object, release("local A", '(function() A = class "a"; return A end)()'))
+
+  local top = 'local made = {}; function plans.of(name) made[name] = class(name); return made[name] end'
+  test.raises("bad_message", save_object, release(top, 'plans.of "a"'))
 end)
 
 test("two variables of one name give neither its name", function()

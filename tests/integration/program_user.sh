@@ -297,10 +297,26 @@ LUA
   done
 }
 
+unset_variable_is_followed_to_the_user_and_named() {
+  local code
+  for code in 'local function env(n, d) return os.getenv(n) or d end; start { user = env "WHO" }' \
+    'local who = os.getenv "WHO"; if who then print(who) end; start { user = who }' \
+    'local settings = {}; start { user = os.getenv "WHO" or settings.name }'; do
+    write who.lua <<LUA
+local function start(o) require("dozor").spawn("program", { { command = "true", ready = { exit = 0 }, user = o.user } }) end
+$code
+LUA
+    run 1 "$dozor" run who.lua
+    expect err "set WHO, or"
+  done
+}
+
 program_without_a_user_on_purpose_runs_as_root() {
   write purpose.lua <<'LUA'
 local dozor = require "dozor"
 local function start(command, user) dozor.spawn("program", { { command = command, ready = { exit = 0 }, user = user } }) end
+local port, is_debug = tonumber(os.getenv "APP_PORT") or 80, os.getenv "APP_DEBUG"
+local role = os.getenv "APP_DATABASE_USER" or "app"
 start(os.getenv "APP_COMMAND" or "true")
 
 local database = { user = os.getenv "APP_DATABASE_USER" }
@@ -312,6 +328,7 @@ LUA
 run_tests \
   unset_variable_does_not_run_a_program_as_root \
   unset_variable_of_a_config_does_not_run_a_program_as_root \
+  unset_variable_is_followed_to_the_user_and_named \
   program_without_a_user_on_purpose_runs_as_root \
   env_file_is_read_with_the_rights_of_the_programs_user \
   postgresql_stops_cleanly_through_its_stop_command \

@@ -13,13 +13,13 @@ describe("os.getenv", function()
     equal(select("#", os.getenv(UNSET)), 1)
     equal({ pcall(os.getenv, UNSET) }, { true })
     equal((pcall(os.getenv)), false)
-    equal(core.has_unset_variable(), true)
   end)
 
   it("works in a loop that is compiled", function()
     for _ = 1, 1000 do
       equal(core.has_nil_user { command = "id", user = os.getenv(UNSET) }, true)
     end
+    equal(core.unset_user_variable(), UNSET)
   end)
 end)
 

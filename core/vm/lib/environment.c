@@ -1,7 +1,9 @@
 #include "vm/lib/environment.h"
 
+#include <ctype.h>
 #include <lj_bc.h>
 #include <lj_frame.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -12,15 +14,41 @@
 /* In the registry: a weak table that has the tables whose `user` an unset variable has set. */
 #define UNSET_USERS "dozor.unset_users"
 #define OWN_SOURCE  "=[dozor]"
+#define MAX_CALLERS 4 /* how many frames, such as those of helpers, may pass a result on to `user` */
 
-/* Whether the instructions after a call test or compare its result, as in `f() or 80`. `f() or nil` does not
- * count. */
-static bool is_test(const BCIns *next)
+/* Whether the instructions after a call give its result a default, as in `f() or "app"`. */
+static bool has_default(const BCIns *next)
 {
     BCOp op = bc_op(next[0]);
-    if (op == BC_IST || op == BC_ISTC) /* a jump follows, and then the alternative */
-        return bc_op(next[2]) != BC_KPRI || bc_d(next[2]) != 0;
-    return op <= BC_ISF; /* the comparisons and tests come first */
+    return (op == BC_IST || op == BC_ISTC) && bc_op(next[2]) == BC_KSTR; /* a jump lies between them */
+}
+
+static bool is_named_like_user(const char *name)
+{
+    char upper[128] = "";
+    for (size_t i = 0; name[i] && i < sizeof upper - 1; i++)
+        upper[i] = (char)toupper((unsigned char)name[i]);
+    return strstr(upper, "USER") || strstr(upper, "RUN_AS") || strstr(upper, "OWNER");
+}
+
+static bool is_user_store(GCproto *proto, BCIns store)
+{
+    return bc_op(store) == BC_TSETS &&
+           strcmp(strdata(gco2str(proto_kgc(proto, ~(ptrdiff_t)bc_c(store)))), "user") == 0;
+}
+
+/* Whether the register that gets a call's result is stored as `user`, before another call overwrites it. */
+static bool reaches_user(GCproto *proto, const BCIns *next)
+{
+    BCReg result = bc_a(next[-1]);
+    for (; next < proto_bc(proto) + proto->sizebc; next++) {
+        BCOp op = bc_op(*next);
+        if (op == BC_TSETS && bc_a(*next) == result)
+            return is_user_store(proto, *next);
+        if (op >= BC_CALLM && op <= BC_CALLT && bc_a(*next) <= result)
+            return false;
+    }
+    return false;
 }
 
 static bool is_called_by_dozor(lua_State *L)
@@ -31,12 +59,10 @@ static bool is_called_by_dozor(lua_State *L)
 }
 
 /* Remembers a table whose `user` the caller is about to set, because a table forgets a nil when it grows. */
-static void note_user(lua_State *L, const TValue *frame, BCIns store)
+static void note_user(lua_State *L, const TValue *caller, BCIns store)
 {
-    const TValue *caller = frame_prevl(frame);
     const TValue *table = caller + 1 + bc_b(store);
-    GCobj *key = proto_kgc(funcproto(frame_func(caller)), ~(ptrdiff_t)bc_c(store));
-    if (!tvistab(table) || strcmp(strdata(gco2str(key)), "user") != 0)
+    if (!tvistab(table))
         return;
 
     stack_push(L, table->u64);
@@ -44,26 +70,51 @@ static void note_user(lua_State *L, const TValue *frame, BCIns store)
     lua_rawset(L, lua_upvalueindex(1));
 }
 
-static void note_absence(lua_State *L)
+/* Whether the running call's nil may become a `user`, to judge by its callers' code or the variable's name. */
+static bool may_be_user(lua_State *L, const char *name)
 {
-    const TValue *frame = L->base - 1; /* a call from compiled code has a continuation's frame */
-    const BCIns *next = frame_islua(frame)    ? frame_pc(frame)
-                        : frame_iscont(frame) ? frame_contpc(frame)
-                                              : NULL;
-    if (next && is_test(next))
+    const TValue *frame = L->base - 1;
+    for (int i = 0; i < MAX_CALLERS; i++) {
+        if (frame_isvarg(frame))
+            frame = frame_prevd(frame);
+        if (!frame_islua(frame) && !frame_iscont(frame)) /* compiled code calls through a continuation */
+            break;
+
+        const BCIns *next = frame_islua(frame) ? frame_pc(frame) : frame_contpc(frame);
+        frame = frame_prev(frame);
+        if (!isluafunc(frame_func(frame)))
+            break;
+
+        GCproto *proto = funcproto(frame_func(frame));
+        if (next <= proto_bc(proto) || next >= proto_bc(proto) + proto->sizebc)
+            break;
+        if (i == 0 && has_default(next))
+            return false;
+        if (i == 0 && is_user_store(proto, *next))
+            note_user(L, frame, *next);
+        if (reaches_user(proto, next))
+            return true;
+    }
+    return is_named_like_user(name);
+}
+
+static void note_absence(struct vm_shared *shared, const char *name)
+{
+    /* relaxed: this only chooses the one thread that writes the name. */
+    if (atomic_exchange_explicit(&shared->is_unset_user_claimed, true, memory_order_relaxed))
         return;
 
-    /* relaxed: a spec reaches another thread only in a message, which orders this write. */
-    atomic_store_explicit(&vm_state(L)->shared->has_unset_variable, true, memory_order_relaxed);
-    if (frame_islua(frame) && bc_op(*next) == BC_TSETS)
-        note_user(L, frame, *next);
+    (void)snprintf(shared->unset_user, sizeof shared->unset_user, "%s", name);
+    /* release: pairs with the load in unset_user_variable. */
+    atomic_store_explicit(&shared->has_unset_user, true, memory_order_release);
 }
 
 static int getenv_noting_absence(lua_State *L)
 {
-    const char *value = getenv(luaL_checkstring(L, 1));
-    if (!value && !is_called_by_dozor(L))
-        note_absence(L);
+    const char *name = luaL_checkstring(L, 1);
+    const char *value = getenv(name);
+    if (!value && !is_called_by_dozor(L) && may_be_user(L, name))
+        note_absence(vm_state(L)->shared, name);
 
     lua_pushstring(L, value);
     return 1;
@@ -98,10 +149,13 @@ static int has_nil_user(lua_State *L)
     return 1;
 }
 
-/* has_unset_variable() -> whether the user's code on this host has taken nil from os.getenv without a test */
-static int has_unset_variable(lua_State *L)
+/* unset_user_variable() -> the first unset variable that the code on this host may have used as a user */
+static int unset_user_variable(lua_State *L)
 {
-    lua_pushboolean(L, atomic_load_explicit(&vm_state(L)->shared->has_unset_variable, memory_order_relaxed));
+    struct vm_shared *shared = vm_state(L)->shared;
+    /* acquire: pairs with the store in note_absence. */
+    bool is_known = atomic_load_explicit(&shared->has_unset_user, memory_order_acquire);
+    lua_pushstring(L, is_known ? shared->unset_user : NULL);
     return 1;
 }
 
@@ -113,6 +167,6 @@ static int is_root(lua_State *L)
 }
 
 const luaL_Reg lib_environment[] = {{"has_nil_user", has_nil_user},
-                                    {"has_unset_variable", has_unset_variable},
+                                    {"unset_user_variable", unset_user_variable},
                                     {"is_root", is_root},
                                     {NULL, NULL}};

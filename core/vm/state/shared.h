@@ -143,10 +143,11 @@ struct vm_shared {
     struct selectors *selectors; /* has its own lock; NULL: names of selector functions are not stored */
     /* Counter that gives each Lua state a number. The number is part of that state's function references. */
     _Atomic uint32_t generations;
-    atomic_bool has_c_behaviors;    /* the program or a plug-in has registered a behaviour in C */
-    atomic_bool has_unset_variable; /* see lib/environment.c */
-    const char *script_dir;         /* the first directory in package.path; NULL: none */
-    const char *store;              /* the value of the host option; NULL: not set */
+    atomic_bool has_c_behaviors; /* the program or a plug-in has registered a behaviour in C */
+    atomic_bool is_unset_user_claimed, has_unset_user; /* see lib/environment.c */
+    char unset_user[64];                               /* a variable's name, written once */
+    const char *script_dir;                            /* the first directory in package.path; NULL: none */
+    const char *store;                                 /* the value of the host option; NULL: not set */
     bool store_flush;
     uint32_t store_connections; /* 0 counts as 1 */
     uint64_t shutdown_timeout_ms;

@@ -329,10 +329,11 @@ static int check_store_is_reachable(const struct start *s, const char *store,
     int shown_len = (int)strcspn(shown, "=");
 
     char advice[STORE_MAX + 96] = "";
+    bool can_be_pasted = !strpbrk(path, "@= \t'\"$&;()*?<>|\\`");
     if (!outsider->is_listed)
         snprintf(advice, sizeof advice,
-                 ", or run `dozor state keep --store %s%.*s.db` here if the other nodes save nothing",
-                 at ? "..." : "", shown_len, shown);
+                 ", or run `dozor state keep --store %s.db` here if the other nodes save nothing",
+                 can_be_pasted ? path : "DIRECTORY/NAME");
 
     return cli_fail(code,
                     "%s: %s%s: shared_supervisors need a store that all nodes can reach, but only this "

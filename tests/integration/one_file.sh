@@ -223,6 +223,38 @@ renamed_config_refuses_only_the_supervisors_of_the_old_file() {
   await_answer bank/x "1 on a"
 }
 
+second_rename_names_the_latest_file() {
+  new_server
+  serves 0
+  mv a/cluster.lua a/web.lua
+  run 0 env -C a "$dozor" state restore dozor-state/cluster.db --store dozor-state/shop.db
+  local newer
+  for newer in shop cluster; do
+    touch -d '1 hour ago' a/dozor-state/*
+    touch "a/dozor-state/$newer.db"{,-wal}
+    rm -f a/dozor-state/web.db*
+    run 1 env -C a "$dozor" up --node a web.lua
+    expect err "dozor state restore dozor-state/$newer.db --store dozor-state/web.db"
+  done
+}
+
+second_config_of_a_project_is_no_rename() {
+  new_server
+  serves 0
+  cp a/cluster.lua a/staging.lua
+  start a env -C a "$dozor" up --node a staging.lua
+  await_answer bank/x "0 on a"
+}
+
+keep_before_the_first_start_ends_the_refusal_of_a_rename() {
+  new_server
+  serves 0
+  mv a/cluster.lua a/shop.lua
+  run 0 env -C a "$dozor" state keep --store dozor-state/shop.db
+  start a env -C a "$dozor" up --node a shop.lua
+  await_answer bank/x "0 on a"
+}
+
 renamed_script_in_a_named_directory_is_refused_until_keep() {
   unset DOZOR_SECRET_FILE
   write named/old.lua <<'LUA'
@@ -291,6 +323,9 @@ run_tests \
   node_that_searches_by_dns_creates_no_file_and_may_not_search_after_creating_one \
   queries_create_no_file_and_fail_on_a_node_without_it \
   renamed_config_refuses_only_the_supervisors_of_the_old_file \
+  second_rename_names_the_latest_file \
+  second_config_of_a_project_is_no_rename \
+  keep_before_the_first_start_ends_the_refusal_of_a_rename \
   renamed_script_in_a_named_directory_is_refused_until_keep \
   notes_of_commands_belong_to_the_directorys_owner \
   check_reports_shared_supervisors_that_the_nodes_would_refuse

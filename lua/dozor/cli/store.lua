@@ -95,7 +95,7 @@ end
 --- Makes a file the cluster's store (store/one_file.lua), whether or not it exists and its node is running.
 function M.keep(words, options)
   refuse_extra(words[2])
-  local where = options.store or "dozor-state"
+  local where = options.store or os.getenv "DOZOR_STORE" or "dozor-state"
   if where:find "://" or where == "memory" then
     refuse "`dozor state keep` applies only to an SQLite store"
   end
@@ -103,8 +103,12 @@ function M.keep(words, options)
   local path = where:find "%.db$" and where or where .. "/cluster.db"
   luv.fs_mkdir(path:match "^(.*)/" or ".", 448) -- rwx for the owner
   write_note(path .. ".here", luv.fs_stat(path) and notes.OPENED or "")
-  if notes.read(path .. ".unused") then write_note(path .. ".unused", "") end
+  write_note(path .. ".unused", "")
 
+  local holder = (notes.read(path .. ".elsewhere") or ""):match "%S+"
+  if holder then
+    print(("the cluster's file was last seen on %s; its state will not be used"):format(holder))
+  end
   print(path .. " is the cluster's store; do not run this command on another machine")
   return 0
 end

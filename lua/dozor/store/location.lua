@@ -16,6 +16,7 @@ local M = {}
 ---@field shared? boolean other nodes use the same file
 ---@field user? dozor.store.User this node, if the file is shared
 ---@field is_default? boolean the file is in the default directory, which nobody has named
+---@field project? string under `dozor up`, the folder of the node's script, or else of its config
 ---@field path_without_node? string the file that this host would have outside a cluster
 ---@field prefix? string the prefix of the table names
 ---@field flush? boolean flush each commit, so that it survives a power failure and not only a crash
@@ -101,6 +102,7 @@ function M.settings()
   settings.path = anchored((M.shared_file() or M.directory() .. "/" .. M.file_name()) .. ".db")
   settings.shared = M.shared()
   settings.is_default = core.store == nil
+  settings.project = core.configured_start and core.script_dir and anchored(core.script_dir)
   if not settings.shared then
     settings.path_without_node = anchored(M.directory() .. "/" .. script_name() .. ".db")
   elseif core.is_clustered() then

@@ -21,6 +21,7 @@ local LOCK_EX, LOCK_NB = 2, 4
 
 ---@class dozor.store.Neighbour an unused file that has saved state
 ---@field name string its name in the directory
+---@field changed_s number the Unix time of its last change
 ---@field roots string[] the paths of the root supervisors that have saved state in it
 
 local function directory_of(path) return path:match "^.*/" or "./" end
@@ -37,7 +38,21 @@ function M.is_in_use(path)
   return is_locked
 end
 
---- Returns the unused files with saved state in the directory of a file that does not exist yet.
+--- Whether the file is that of another config of the project, which has therefore not been renamed.
+local function has_own_config(settings, directory, name)
+  if not (settings.project and luv.fs_stat(directory .. name .. ".nodes")) then return false end
+  return luv.fs_stat(settings.project .. "/" .. name:gsub("db$", "lua")) ~= nil
+end
+
+--- A reader may leave an empty log, whose time says nothing about the records.
+local function last_change_s(path)
+  local file, log = luv.fs_stat(path), luv.fs_stat(path .. "-wal")
+  local stat = log and log.size > 0 and log or file
+  return stat and stat.mtime.sec + stat.mtime.nsec / 1e9 or 0
+end
+
+--- Returns the unused files with saved state in the directory of a file that does not exist yet. The latest
+--- comes first, because a restore after an earlier rename has left an outdated one.
 ---@param settings dozor.store.Settings
 ---@param on_error fun(message: string) is told why a file or the directory cannot be read, and may raise
 ---@return dozor.store.Neighbour[]
@@ -50,12 +65,18 @@ function M.find(settings, on_error)
   end
 
   for name in luv.fs_scandir_next, entries do
-    if name:find "%.db$" and not M.is_in_use(directory .. name) then
+    local is_unused = name:find "%.db$" and not M.is_in_use(directory .. name)
+    if is_unused and not has_own_config(settings, directory, name) then
+      local changed_s = last_change_s(directory .. name)
       local roots, problem = sqlite.read_file(directory .. name, settings.prefix, sqlite.saved_roots)
       if problem then on_error(problem) end
-      if roots and roots[1] then table.insert(found, { name = name, roots = roots }) end
+      if roots and roots[1] then
+        table.insert(found, { name = name, roots = roots, changed_s = changed_s })
+      end
     end
   end
+
+  table.sort(found, function(a, b) return a.changed_s > b.changed_s end)
   return found
 end
 
@@ -83,7 +104,8 @@ function M.refusal(path, note, root)
     local other = directory_of(path) .. util.percent_decode(name)
     if listed == encode(root) and luv.fs_stat(other) then
       local text = "the saved state of %s is in %s, but this host uses %s. To use that state, stop this host "
-        .. "and run: dozor state restore %s --store %s. To start with no state, run %s"
+        .. "and run: dozor state restore %s --store %s, and then move the old file away. "
+        .. "To start with no state, run %s"
       return text:format(root, other, path, other, path, notes.keep_command(path))
     end
   end

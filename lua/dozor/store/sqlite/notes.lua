@@ -40,7 +40,7 @@ end
 function M.write(path, text)
   local directory = path:match "^.*/" or "."
   local fd, partial = luv.fs_mkstemp(path .. ".partial-XXXXXX")
-  if not fd then return partial end
+  if not fd then return (partial:gsub(": $", "")) end
 
   local owner = luv.getuid() == 0 and luv.fs_stat(directory)
   if owner then luv.fs_fchown(fd, owner.uid, owner.gid) end

@@ -442,6 +442,19 @@ function M.is_nothing_saved(root, timeout_ms)
   return not one_file.is_here()
 end
 
+--- Whether a reply of `ask` comes from a node of 1.1 whose SQLite file has no records. Such a node accepts
+--- no file but its own, even if the cluster's file is elsewhere.
+---@param root_node string
+---@param reply dozor.routing.HomeReply
+---@return boolean
+function M.is_old_and_empty(root_node, reply)
+  if reply.home_nodes and reply.home_nodes[1] ~= root_node then return false end
+
+  local is_new, err = pcall(call_new, "@file_facts", root_node, {}) ---@type boolean, any
+  if is_new or err.code ~= "behavior_not_found" or call_new("@uses_postgres", root_node) then return false end
+  return not facts_of_old(root_node).has_file
+end
+
 --- Asks the node of a root supervisor whether this node's file is the home of its children, and waits for
 --- the reply. Raises like `dozor.call`. A node of 1.0.0 cannot tell, and is trusted.
 ---@param root_node string

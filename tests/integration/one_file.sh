@@ -157,6 +157,24 @@ child_that_cannot_run_beside_the_file_is_pending_and_ends_no_node() {
   has_no_file b c
 }
 
+selector_function_that_avoids_the_roots_node_ends_no_node() {
+  new_cluster ''
+  root_on_b 'sum("x", "on_a")'
+  echo 'return function(nodes) for _, n in ipairs(nodes) do if n.id:find "^a@" then return n.id end end end' |
+    tee {a,b,c}/behaviors/on_a.lua >/dev/null
+  sed -i "s/, node(\"c\", 2) }/ }, cluster = { seeds = { node('a', 0).id, node('c', 2).id } }/" {a,b}/cluster.lua
+  launch a a && launch b b
+  await_status "1 pending: "
+  await_status "c@127.0.0.1:$((port + 2)) has not said"
+
+  stop b
+  keep b
+  launch b b
+  await_status "does not use the store of b@"
+  prints pending tree own || fail "the child is not pending"
+  has_no_file a
+}
+
 node_that_searches_by_dns_creates_no_file_and_may_not_search_after_creating_one() {
   new_server
   local root='{ name = "top", children = { { id = "x", behavior = "sum" } } }'
@@ -320,6 +338,7 @@ run_tests \
   first_node_of_one_machine_creates_the_file_alone_and_no_child_is_pending \
   shared_supervisor_reports_its_wait_and_is_refused_beside_the_file \
   child_that_cannot_run_beside_the_file_is_pending_and_ends_no_node \
+  selector_function_that_avoids_the_roots_node_ends_no_node \
   node_that_searches_by_dns_creates_no_file_and_may_not_search_after_creating_one \
   queries_create_no_file_and_fail_on_a_node_without_it \
   renamed_config_refuses_only_the_supervisors_of_the_old_file \

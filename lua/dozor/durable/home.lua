@@ -173,6 +173,10 @@ local function find_file(step, root_node)
   if root_node ~= core.node() and not avoids(step, root_node) then
     local reply = home_process.request_file(root_node, root)
     if not reply then return nil end
+    if reply.obstacle then
+      one_file.note_obstacle(("on %s, %s"):format(root_node, reply.obstacle))
+      return nil
+    end
     if not reply.is_home then return describe_refusal(reply), reply.home_nodes and reply.home_nodes[1] end
   end
 
@@ -188,7 +192,7 @@ local function admit_on_file(step)
   local root_node = root_node_of(step)
   if one_file.APPLIES and not one_file.is_here() then
     local refusal, holder = find_file(step, root_node)
-    if not one_file.is_here() then return refusal, holder and avoids(step, holder) or nil end
+    if not one_file.is_here() then return refusal, holder and true end
   end
   home_process.begin_claim(paths.root_of(step.path)) -- tells the peers
 
@@ -211,8 +215,8 @@ end
 --- wait for other nodes and for the store.
 ---@param path string the process's path
 ---@return string? refusal why it must not run here
----@return boolean? may_wait the child cannot run on the node with the store. If every node declines it, it is
----   pending, even in a first start
+---@return boolean? may_wait another node has the store. If every node that the child may use declines it, it
+---   is pending, even in a first start
 function M.admit(path)
   local left_behind = one_file.left_behind(paths.root_of(path))
   if left_behind then return left_behind end

@@ -40,6 +40,7 @@ local RACE_ATTEMPTS = 10
 ---@class dozor.routing.HomeReply
 ---@field is_home boolean
 ---@field home_nodes? string[] otherwise, the nodes that can read the home's records; absent if it has none
+---@field obstacle? string why the root's node must wait to create the file, if it knows of no store
 
 --- The call to "@file_facts", which replies with a dozor.store.FileFacts.
 ---@class dozor.routing.FileQuestion
@@ -305,7 +306,7 @@ local function answer(question)
 
   local node = question.node
   local is_home = node == core.node() or descriptors.retry("the store's notes", uses_own_file, node)
-  if is_home or question.wants_file then claim(paths.escape(question.root or "")) end
+  local objection = (is_home or question.wants_file) and claim(paths.escape(question.root or "")) or {}
 
   local home = core.node()
   if not one_file.is_here() then
@@ -316,7 +317,8 @@ local function answer(question)
   end
 
   is_file_in_use = is_file_in_use or is_home
-  return { is_home = is_home, home_nodes = home and { home } }
+  home = home or objection.holder
+  return { is_home = is_home, home_nodes = home and { home }, obstacle = not home and objection.cause or nil }
 end
 
 --- Handles a dozor.routing.HomeQuestion, or { claim = root }, { probe = root } or "flush" from this node.

@@ -273,6 +273,24 @@ keep_before_the_first_start_ends_the_refusal_of_a_rename() {
   await_answer bank/x "0 on a"
 }
 
+renamed_config_lets_no_root_create_the_file_in_another_folder() {
+  new_cluster 'sum "x"'
+  launch_apart
+  add top/x 70 a
+  stop_all
+
+  # The saved state is now in an unused file, as after a rename of the config.
+  run 0 "$dozor" state restore a/dozor-state/cluster.db --store earlier.db
+  rm -r {a,b,c}/dozor-state && mkdir a/dozor-state && mv earlier.db a/dozor-state
+  sed -i 's/name = "top"/name = "idle"/' {a,b,c}/cluster.lua
+  reorder
+  launch a a && launch c c
+  await_status "2 of 3"
+  launch b b
+  await_status "on a@127.0.0.1:$port, the saved state of top is in"
+  has_no_file b
+}
+
 renamed_script_in_a_named_directory_is_refused_until_keep() {
   unset DOZOR_SECRET_FILE
   write named/old.lua <<'LUA'
@@ -345,6 +363,7 @@ run_tests \
   second_rename_names_the_latest_file \
   second_config_of_a_project_is_no_rename \
   keep_before_the_first_start_ends_the_refusal_of_a_rename \
+  renamed_config_lets_no_root_create_the_file_in_another_folder \
   renamed_script_in_a_named_directory_is_refused_until_keep \
   notes_of_commands_belong_to_the_directorys_owner \
   check_reports_shared_supervisors_that_the_nodes_would_refuse

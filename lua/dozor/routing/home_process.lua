@@ -137,6 +137,7 @@ local function own_facts(question)
     holder = one_file.holders()[1],
     askers = one_file.askers(),
     left_behind = question.root and one_file.left_behind(question.root),
+    unused = question.creator and one_file.all_left_behind(),
   }
 end
 
@@ -253,7 +254,10 @@ end
 local function try_to_create(root)
   local objection = probe(root)
   if objection or not one_file.obstacle() then return objection end
-  return one_file.create(function() return ask_peers { root = root, creator = core.node() } end)
+
+  objection = one_file.create(function() return ask_peers { root = root, creator = core.node() } end)
+  if objection and not objection.is_race then recent[root] = { objection = objection, at = core.now() } end
+  return objection
 end
 
 --- Makes this node's folder the one with the file, if no node objects, and then tells the peers.

@@ -187,6 +187,7 @@ end
 ---@field is_postgres? boolean
 ---@field is_user? boolean the node of the question's `user` has opened the same file
 ---@field left_behind? string why the question's `root` must not start on a new file
+---@field unused? table<string, string> for a `creator`, the same for every root that has been left behind
 
 ---@class dozor.store.Objection why this node must not create the file
 ---@field cause string includes the way out
@@ -273,6 +274,11 @@ function M.objection(peers, answers, expected_count)
   if found then return found end
   for node, facts in pairs(answers) do
     if facts.left_behind then return { cause = ("on %s, %s"):format(node, facts.left_behind) } end
+
+    -- Once the file exists, no peer is asked again, so only this folder's note could refuse such a root.
+    for _, root in ipairs(util.sorted_keys(facts.unused or {})) do
+      if not M.left_behind(root) then return { cause = ("on %s, %s"):format(node, facts.unused[root]) } end
+    end
   end
 
   local ways_out = ("%s, or run %s on one machine only"):format(USE_POSTGRES, M.keep_command())
@@ -366,6 +372,18 @@ function M.left_behind(root)
   local refusal = patiently(find_left_behind, root)
   has_no_state_elsewhere[root] = not refusal
   return refusal
+end
+
+--- Returns the results of `left_behind` for all roots that have saved state in an unused file, by root.
+---@return table<string, string>
+function M.all_left_behind()
+  local neighbours, refusals = require "dozor.store.sqlite.neighbours", {}
+  for _, neighbour in ipairs(patiently(neighbours.find, location.settings(), descriptors.check)) do
+    for _, root in ipairs(neighbour.roots) do
+      refusals[root] = M.left_behind(root)
+    end
+  end
+  return refusals
 end
 
 return M

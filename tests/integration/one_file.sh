@@ -72,6 +72,33 @@ lost_file_is_an_outage_until_a_backup_is_restored() {
   await_answer own/x "70 on b"
 }
 
+node_that_lists_no_other_asks_a_connected_peer() {
+  new_cluster ''
+  sed -i 's/, node("b", 1), node("c", 2)//' a/cluster.lua
+  sed -i 's/^return .*/return { nodes = { node("b", 1) }, cluster = { seeds = { node("a", 0).id } } }/' b/cluster.lua
+  write b/dozor-state/cluster.db.elsewhere <<<"a@127.0.0.1:$port"
+  launch a a
+  wait_until prints top tree || fail "the root does not start"
+  launch b b
+  wait_until prints b@ nodes --node a || fail "b does not connect"
+
+  run 0 "$dozor" shell --node a <<<'dozor.supervisor.start_child("top", { id = "x", behavior = "sum" })'
+  await_status "which no longer has it" --node a
+  has_no_file a
+}
+
+first_node_dials_the_listed_nodes_that_are_not_its_seeds() {
+  new_cluster 'sum "x"'
+  local slow='reconnect_base_delay_ms = 3600000, reconnect_max_delay_ms = 3600000'
+  sed -i "s/^return { /&cluster = { seeds = { node('a', 0).id }, $slow }, /" {a,b}/cluster.lua
+  write b/dozor-state/cluster.db.elsewhere <<<"a@127.0.0.1:$port"
+  launch b b
+  await_status "1 of 3"
+  launch a a
+  await_status "which no longer has it" --node a
+  has_no_file a
+}
+
 deleted_file_voids_its_note_and_keep_begins_with_no_state() {
   new_cluster ''
   root_on_b 'sum "x"'
@@ -349,6 +376,8 @@ run_tests \
   new_first_node_leaves_the_child_on_the_old_file \
   empty_file_of_an_earlier_version_does_not_count_but_one_with_records_does \
   lost_file_is_an_outage_until_a_backup_is_restored \
+  node_that_lists_no_other_asks_a_connected_peer \
+  first_node_dials_the_listed_nodes_that_are_not_its_seeds \
   deleted_file_voids_its_note_and_keep_begins_with_no_state \
   new_store_waits_for_every_known_node \
   first_node_waits_only_for_a_node_that_has_asked_to_create_the_file \

@@ -6,6 +6,7 @@
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"
 local coordinator = require "dozor.routing.coordinator"
+local core_request = require "dozor.runtime.request"
 local descriptors = require "dozor.runtime.descriptors"
 local errors = require "dozor.runtime.errors"
 local events = require "dozor.events"
@@ -333,8 +334,16 @@ local function handle(message)
   return answer(message)
 end
 
+--- A running node may have seen the file, and would redial this one only after its backoff.
+local function dial_listed_nodes()
+  for _, node in ipairs(one_file.undialled_nodes()) do
+    pcall(core_request.call, core.system(), core_request.CLUSTER_CONNECT, node:match "@(.*)")
+  end
+end
+
 --- The body of the process "@home".
 function M.run()
+  if one_file.APPLIES and not one_file.is_here() then dial_listed_nodes() end
   runtime_settings.set("connecting_until", core.now() + PATIENCE_MS)
   if not location.url() then
     events.on_event(on_event, { types = { "node_up", "node_down" } })

@@ -11,6 +11,7 @@
 --- Functions that read or write a note wait while the node has no free descriptor.
 
 local core = require "dozor.core"
+local core_request = require "dozor.runtime.request"
 local descriptors = require "dozor.runtime.descriptors"
 local location = require "dozor.store.location"
 local notes = require "dozor.store.sqlite.notes"
@@ -100,6 +101,18 @@ end
 ---@param node string
 ---@return boolean
 function M.is_known(node) return known_nodes()[node] ~= nil end
+
+--- Returns the listed nodes for which this node would not wait, and which it does not dial as seeds.
+---@return string[]
+function M.undialled_nodes()
+  if not layout().seeds[1] or layout().is_one_folder then return {} end
+
+  local nodes = {}
+  for node in pairs(layout().exempt) do
+    if node ~= layout().id and not util.contains(layout().seeds, node) then table.insert(nodes, node) end
+  end
+  return nodes
+end
 
 --- Whether this node looks for nodes, and knows none that all of them would ask.
 local function is_unbounded() return outsiders.search() ~= nil and not next(known_nodes()) end
@@ -297,13 +310,18 @@ function M.objection(peers, answers, expected_count)
 end
 
 --- Whether this node must ask before it creates the file. It need not if no other folder can be part of the
---- cluster: it knows no other node, or plain `dozor up` has started all that it knows with one store.
+--- cluster: it knows no other node, or plain `dozor up` has started all that it knows with one store. A node
+--- that is connected, or has asked to create the file, counts even if the config does not list it.
 ---@return boolean
 function M.must_ask()
   if layout().has_outsider or is_unbounded() or M.holders()[1] then return true end
   if next(known_nodes()) and not layout().is_one_folder then return true end
 
-  for _, node in ipairs(M.askers()) do
+  local met = M.askers()
+  for _, node in ipairs(core_request.call(core.system(), core_request.CLUSTER_NODES)) do
+    table.insert(met, node.id)
+  end
+  for _, node in ipairs(met) do
     if node ~= core.node() and not M.is_known(node) then return true end
   end
   return false

@@ -60,7 +60,8 @@ lost_file_is_an_outage_until_a_backup_is_restored() {
   rm -r b/dozor-state
 
   launch b b
-  await_status "which no longer has it; restore a backup, or run \`$(keep_of b)\`"
+  local restore="dozor state restore BACKUP --store $work/b/dozor-state/cluster.db"
+  await_status "which no longer has it; stop this node and run \`$restore\`, or run \`$(keep_of b)\`"
   expect b "$(keep_of b)"
   ! says b crashed || fail "the waiting child is logged as crashed"
   prints running tree own || fail "the other child does not run"
@@ -97,6 +98,22 @@ first_node_dials_the_listed_nodes_that_are_not_its_seeds() {
   launch a a
   await_status "which no longer has it" --node a
   has_no_file a
+}
+
+lost_node_of_the_file_must_leave_the_config() {
+  new_cluster ''
+  root_on_b 'sum("x", { where = { name = "a" } })'
+  sed -i "s/, node(\"c\", 2) }/ }, cluster = { seeds = { node('a', 0).id, node('c', 2).id } }/" {a,b}/cluster.lua
+  write b/dozor-state/cluster.db.elsewhere <<<"c@127.0.0.1:$((port + 2))"
+  launch a a && launch b b
+  await_status "If it is lost for good, remove it from every node's config"
+  keep a
+  await_status "start c@127.0.0.1:$((port + 2)), or remove it from every node's config"
+
+  stop a && stop b
+  sed -i "s/, node('c', 2).id//" {a,b}/cluster.lua
+  launch a a && launch b b
+  add own/x 5 a
 }
 
 deleted_file_voids_its_note_and_keep_begins_with_no_state() {
@@ -378,6 +395,7 @@ run_tests \
   lost_file_is_an_outage_until_a_backup_is_restored \
   node_that_lists_no_other_asks_a_connected_peer \
   first_node_dials_the_listed_nodes_that_are_not_its_seeds \
+  lost_node_of_the_file_must_leave_the_config \
   deleted_file_voids_its_note_and_keep_begins_with_no_state \
   new_store_waits_for_every_known_node \
   first_node_waits_only_for_a_node_that_has_asked_to_create_the_file \

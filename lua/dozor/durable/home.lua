@@ -138,9 +138,23 @@ local function describe_home(reply)
   return "the store of " .. table.concat(reply.home_nodes, " and ")
 end
 
+local function is_connected(node)
+  local status = (cluster.node(node) or {}).status
+  return status == "up" or status == "suspect"
+end
+
+--- The root's node accepts another file only after the node of its note has left the config.
+local function ways_out(reply)
+  local holder = reply.home_nodes and reply.home_nodes[1]
+  if not holder or is_connected(holder) then return WAYS_OUT end
+
+  local text = "start %s, or remove it from every node's config if it is lost for good. Otherwise %s"
+  return text:format(holder, WAYS_OUT)
+end
+
 local function describe_refusal(reply)
   local text = "the child could start on %s without its saved state, because that node does not use %s; %s"
-  return text:format(core.node(), describe_home(reply), WAYS_OUT)
+  return text:format(core.node(), describe_home(reply), ways_out(reply))
 end
 
 local SAVED_TWICE = {
@@ -157,7 +171,7 @@ local function pin_by_record(step, reply)
   if not (store.call("read", step.path) or {}).value then return describe_refusal(reply) end
 
   local home, record = describe_home(reply), record_at_home(reply.home_nodes, step.path)
-  if record ~= "absent" then return SAVED_TWICE[record]:format(core.node(), home, WAYS_OUT) end
+  if record ~= "absent" then return SAVED_TWICE[record]:format(core.node(), home, ways_out(reply)) end
 
   local text = "a durable child stays on this node, because its saved state is here and not in %s; %s"
   log.warn(text:format(home, WAYS_OUT), { child = step.path })

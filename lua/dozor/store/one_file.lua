@@ -255,10 +255,12 @@ local function find_store(answers)
 
   if not seen_on then return nil end
   local is_up = seen_on == core.node() or answers[seen_on]
-  local state = is_up and "no longer has it; restore"
-    or "is not connected; start it. If the file is lost, restore"
-  local text = "the cluster's SQLite file was on %s, which %s a backup, or run %s to begin with no state"
-  return { cause = text:format(seen_on, state, M.keep_command()) }
+  local state = is_up and "no longer has it;"
+    or "is not connected; start it. If it is lost for good, remove it from every node's config. Then"
+  local text = "the cluster's SQLite file was on %s, which %s stop this node and run %s, or run %s to begin "
+    .. "with no state"
+  local restore = M.keep_command():gsub("state keep", "state restore BACKUP", 1)
+  return { cause = text:format(seen_on, state, restore, M.keep_command()) }
 end
 
 --- Returns a node whose answer is needed, and has not come.

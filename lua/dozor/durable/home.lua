@@ -32,7 +32,14 @@ local WAYS_OUT = "give all nodes one store (postgresql://...) and move any saved
 ---@alias dozor.durable.Step { path: string, sup: dozor.Pid }
 
 local last_at_home -- the last supervisor whose children were found to be at home on this node
-local is_logged = {} -- the set of the refusals that this worker has logged
+local is_logged = {} -- the set of the lines that this worker has logged
+
+--- One line serves any number of children.
+local function log_once(write, text, fields)
+  if is_logged[text] then return end
+  is_logged[text] = true
+  write(text, fields)
+end
 
 --- Returns the step of the supervisor of `step`, or nil if that supervisor is the root.
 ---@param step dozor.durable.Step
@@ -195,18 +202,30 @@ local function find_file(step, root_node)
   end
 
   local objection = home_process.begin_claim(root)
-  if objection and objection.holder and pin_of(step) ~= "node" then
-    return objection.cause, objection.holder
+  if not (objection and objection.holder) then return nil end
+  if pin_of(step) ~= "node" then return objection.cause, objection.holder end
+  log_once(log.warn, "this node cannot save state", { cause = objection.cause })
+end
+
+--- A decline is no fault if the child can run beside the cluster's file instead.
+local function log_decline(step, refusal, holder)
+  local has_file = holder
+    and is_connected(holder)
+    and not util.contains(home_process.postgres_peers(), holder)
+  if has_file and not avoids(step, holder) then
+    log_once(log.info, "this node leaves durable children to " .. holder .. ", which has the SQLite file")
+  else
+    log_once(log.warn, refusal, { child = step.path, code = "invalid_spec" })
   end
 end
 
 ---@return string? refusal
----@return boolean? may_wait
+---@return string? holder the node that has the store, if this node has no file
 local function admit_on_file(step)
   local root_node = root_node_of(step)
   if one_file.APPLIES and not one_file.is_here() then
     local refusal, holder = find_file(step, root_node)
-    if not one_file.is_here() then return refusal, holder and true end
+    if not one_file.is_here() then return refusal, holder end
   end
   home_process.begin_claim(paths.root_of(step.path)) -- tells the peers
 
@@ -251,15 +270,12 @@ function M.admit(path)
   end
 
   -- A failure is not the child's, so this node declines the start, and no restart is counted.
-  local ok, refusal, may_wait = pcall(admit_on_file, step) ---@type boolean, any, any
+  local ok, refusal, holder = pcall(admit_on_file, step) ---@type boolean, any, any
   if not ok then error(util.merge({ declined = true }, errors.as_table(refusal)), 0) end
 
-  -- The supervisor reports nothing if another node takes the child. One line serves any number of children.
-  if refusal and not is_logged[refusal] then
-    is_logged[refusal] = true
-    log.warn(refusal, { child = path, code = "invalid_spec" })
-  end
-  return refusal, may_wait
+  -- The supervisor reports nothing if another node takes the child.
+  if refusal then pcall(log_decline, step, refusal, holder) end -- the supervisor may have exited
+  return refusal, holder and true
 end
 
 return M

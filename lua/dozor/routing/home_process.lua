@@ -221,6 +221,7 @@ end
 
 local function report(objection)
   if not one_file.note_obstacle(objection.cause) then return end
+  if objection.holder and not postgres_peers[objection.holder] then return end -- the child may run there
   log.warn("this node cannot save state", { cause = objection.cause })
 end
 

@@ -116,6 +116,21 @@ lost_node_of_the_file_must_leave_the_config() {
   add own/x 5 a
 }
 
+nodes_with_different_files_log_an_error_although_one_is_idle() {
+  new_cluster 'sum "x"'
+  launch a a --expect-nodes 1
+  add top/x 5 a
+  stop a
+  reorder
+  launch b b --expect-nodes 1
+  add top/x 70 b
+
+  launch a a
+  for node in a b; do
+    wait_until says "$node" "have different SQLite files" || fail "$node does not report the two files"
+  done
+}
+
 deleted_file_voids_its_note_and_keep_begins_with_no_state() {
   new_cluster ''
   root_on_b 'sum "x"'
@@ -396,6 +411,7 @@ run_tests \
   node_that_lists_no_other_asks_a_connected_peer \
   first_node_dials_the_listed_nodes_that_are_not_its_seeds \
   lost_node_of_the_file_must_leave_the_config \
+  nodes_with_different_files_log_an_error_although_one_is_idle \
   deleted_file_voids_its_note_and_keep_begins_with_no_state \
   new_store_waits_for_every_known_node \
   first_node_waits_only_for_a_node_that_has_asked_to_create_the_file \

@@ -48,6 +48,7 @@ local RACE_ATTEMPTS = 10
 ---@field creator? string this node will create the file, unless a node objects
 ---@field root? string the path of the root supervisor that needs the file
 ---@field holder? string this node has the file
+---@field store_id? string with `holder`, the id of that file
 ---@field user? string asks whether this node has opened the same file
 
 --- The nodes that used PostgreSQL when they last connected. A lost peer cannot be asked.
@@ -122,11 +123,23 @@ local function uses_own_file(node)
   return is_user
 end
 
+--- Logs an error if a peer's file is not this node's. A copy has the same id, and is not recognised.
+local function compare_files(peer, store_id)
+  local own_id = one_file.is_here() and one_file.store_id()
+  if not own_id or own_id == store_id then return end
+
+  local text = "this node and a peer have different SQLite files, and each lacks the other's saved state. Stop "
+    .. "the nodes, and move away the state directory that is not needed, or merge both files into one store "
+    .. "(postgresql://...) with `dozor state restore`"
+  log.error(text, { peer_node = peer, file = location.settings().path })
+end
+
 ---@param question dozor.routing.FileQuestion
 ---@return dozor.store.FileFacts
 local function own_facts(question)
   if not one_file.APPLIES then return { is_postgres = location.url() ~= nil } end
   if question.holder then note_holder(question.holder) end
+  if question.store_id then compare_files(question.holder, question.store_id) end
   if question.creator and not one_file.is_here() then one_file.note_asker(question.creator) end
 
   local is_creating = one_file.is_creating() -- read first, because it ends after the file is here
@@ -167,7 +180,9 @@ local function has_file() return one_file.APPLIES and one_file.is_here() end
 --- Tells a peer that the file is here, and notes whether it uses PostgreSQL. Such a peer starts any child, so
 --- this node then takes a lease in a file that is in use, and the peer gets none.
 local function greet(node)
-  if has_file() then pcall(call_new, "@file_facts", node, { holder = core.node() }) end
+  if has_file() then
+    pcall(call_new, "@file_facts", node, { holder = core.node(), store_id = one_file.store_id() })
+  end
 
   local ok, is_postgres = pcall(call_new, "@uses_postgres", node)
   if not ok then return end

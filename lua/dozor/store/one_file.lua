@@ -172,6 +172,19 @@ end
 ---@return boolean
 function M.has_any_file() return M.is_here() or exists "" end
 
+--- Returns the id of this folder's store, or nil if there is none that can be read. Creates no file.
+---@return string?
+function M.store_id()
+  if location.expected_id() then return location.expected_id().id end
+
+  local function read_id(db)
+    local id
+    db:each_row("SELECT id FROM dozor_store", function(row) id = row.id end)
+    return id
+  end
+  return (require("dozor.store.sqlite.engine").read_file(path_of "", core.store_prefix, read_id))
+end
+
 --- Notes that the file exists, so that the node does not create it again if it is deleted.
 function M.note_opened()
   local note = M.APPLIES and patiently(read, ".here")
@@ -320,7 +333,7 @@ function M.must_ask()
   if next(known_nodes()) and not layout().is_one_folder then return true end
 
   local met = M.askers()
-  for _, node in ipairs(core_request.call(core.system(), core_request.CLUSTER_NODES)) do
+  for _, node in ipairs(core_request.call(core.system(), core_request.CLUSTER_NODES, nil, "infinity")) do
     table.insert(met, node.id)
   end
   for _, node in ipairs(met) do

@@ -226,9 +226,7 @@ selector_function_that_avoids_the_roots_node_ends_no_node() {
   await_status "1 pending: "
   await_status "c@127.0.0.1:$((port + 2)) has not said"
 
-  stop b
   keep b
-  launch b b
   await_status "does not use the store of b@"
   prints pending tree own || fail "the child is not pending"
   has_no_file a

@@ -128,9 +128,9 @@ local function compare_files(peer, store_id)
   local own_id = one_file.is_here() and one_file.store_id()
   if not own_id or own_id == store_id then return end
 
-  local text = "this node and a peer have different SQLite files, and each lacks the other's saved state. Stop "
-    .. "the nodes, and move away the state directory that is not needed, or merge both files into one store "
-    .. "(postgresql://...) with `dozor state restore`"
+  local text = "this node and a peer have different SQLite files, and each lacks the other's saved state. "
+    .. "Stop the nodes, and move away the state directory that is not needed, or merge the files into one "
+    .. "store (postgresql://...)"
   log.error(text, { peer_node = peer, file = location.settings().path })
 end
 

@@ -50,6 +50,20 @@ empty_file_of_an_earlier_version_does_not_count_but_one_with_records_does() {
   [ ! -e b/dozor-state/cluster.db.here ] || fail "the empty file counts"
 }
 
+roots_node_without_the_file_does_not_warn_of_a_child_that_runs_beside_it() {
+  new_cluster ''
+  reorder
+  keep a
+  launch_apart
+  await_status "3 of 3"
+  wait_until prints top tree || fail "the root does not start"
+
+  run 0 "$dozor" shell --node b <<<'dozor.supervisor.start_child("top", { id = "x", behavior = "sum" })'
+  add top/x 5 a
+  expect b "leaves durable children to a@"
+  ! says b "postgresql://" || fail "b advises a database, although the child runs"
+}
+
 lost_file_is_an_outage_until_a_backup_is_restored() {
   new_cluster ''
   root_on_b 'sum "x", { id = "plain", behavior = "cache" }'
@@ -405,6 +419,7 @@ check_reports_shared_supervisors_that_the_nodes_would_refuse() {
 run_tests \
   new_first_node_leaves_the_child_on_the_old_file \
   empty_file_of_an_earlier_version_does_not_count_but_one_with_records_does \
+  roots_node_without_the_file_does_not_warn_of_a_child_that_runs_beside_it \
   lost_file_is_an_outage_until_a_backup_is_restored \
   node_that_lists_no_other_asks_a_connected_peer \
   first_node_dials_the_listed_nodes_that_are_not_its_seeds \

@@ -75,6 +75,13 @@ local function avoids(step, node)
   return ok and ids[1] ~= nil and not util.contains(ids, node)
 end
 
+--- Whether the child runs wherever its root does. With the default selector, it moves if that node declines.
+local function follows_root(step)
+  if pin_of(step) ~= "supervisor" then return false end
+  local above = step_above(step)
+  return not above or follows_root(above)
+end
+
 local function pin(step) core_request.call(step.sup, core_request.PIN_CHILD, paths.last(step.path)) end
 
 --- Pins a child to this node, if its selector would always start it here. A child that runs wherever its
@@ -212,7 +219,7 @@ local function log_decline(step, refusal, holder)
   local has_file = holder
     and is_connected(holder)
     and not util.contains(home_process.postgres_peers(), holder)
-  if has_file and not avoids(step, holder) then
+  if has_file and (follows_root(step) or not avoids(step, holder)) then
     log_once(log.info, "this node leaves durable children to " .. holder .. ", which has the SQLite file")
   else
     log_once(log.warn, refusal, { child = step.path, code = "invalid_spec" })

@@ -229,7 +229,7 @@ end
 local function find_namesakes(result)
   local columns, namesakes = {}, {}
   for column = 0, lib.PQnfields(result) - 1 do
-    local name = text_of(lib.PQfname(result, column))
+    local name = assert(text_of(lib.PQfname(result, column)))
     if columns[name] then
       table.insert(namesakes, { name = name, earlier = columns[name], later = column })
     end

@@ -100,6 +100,7 @@ data_that_a_config_includes_is_as_strict_as_the_config_but_a_library_is_not() {
 
 a_global_with_a_pasted_character_cannot_be_read_or_assigned() {
   local code
+  # shellcheck disable=SC1112 # the curly quotes are the mistake under test
   for code in 'local user = “nobody”' 'local user = ‘nobody’ or 1' "local user; $no_break${no_break}user = 1" \
     "local user; ${mark}user = 1" $'print(user\xe2\x80\x8b)'; do
     script "$code"

@@ -214,12 +214,12 @@ local function find_file(step, root_node)
   log_once(log.warn, "this node cannot save state", { cause = objection.cause })
 end
 
---- A decline is no fault if the child can run beside the cluster's file instead.
+--- A decline is no fault if no selector has chosen this node, and the child runs beside the file instead.
 local function log_decline(step, refusal, holder)
   local has_file = holder
     and is_connected(holder)
     and not util.contains(home_process.postgres_peers(), holder)
-  if has_file and (follows_root(step) or not avoids(step, holder)) then
+  if has_file and follows_root(step) then
     log_once(log.info, "this node leaves durable children to " .. holder .. ", which has the SQLite file")
   else
     log_once(log.warn, refusal, { child = step.path, code = "invalid_spec" })

@@ -172,9 +172,10 @@ end
 --- Raises unless the path still names the opened file. Writes to a file that was deleted or replaced would
 --- succeed, but be lost.
 local function refuse_replaced(path, opened)
-  refuse_deleted(path)
   local now = luv.fs_stat(path)
   if now and now.ino == opened.ino and now.dev == opened.dev then return end
+
+  refuse_deleted(path)
   fail(true, "%s: the file was replaced while in use", path)
 end
 

@@ -12,10 +12,9 @@
 #include "vm/codec/ident.h"
 #include "vm/state/state.h"
 
-#define TCDATA         10 /* LuaJIT's type number for cdata, which lua.h does not define */
-#define MAX_HEAD       5u /* the maximum header size of a string, list or map */
-#define MAX_NUMBER     9u
-#define JSON_MAX_BYTES (4 * TERM_MAX_BYTES)
+#define TCDATA     10 /* LuaJIT's type number for cdata, which lua.h does not define */
+#define MAX_HEAD   5u /* the maximum header size of a string, list or map */
+#define MAX_NUMBER 9u
 
 /* A table that encloses the value being encoded. The chain of levels gives the value's path for errors. */
 struct level {

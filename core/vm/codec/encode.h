@@ -14,6 +14,8 @@
 
 struct vm;
 
+#define JSON_MAX_BYTES (4 * TERM_MAX_BYTES)
+
 enum encode_flag {
     /* Functions are encoded as references, for specs; a table of functions remains a table. */
     ENCODE_FUNCTIONS = 1,

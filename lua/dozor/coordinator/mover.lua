@@ -547,15 +547,17 @@ end
 ---@return dozor.coordinator.Reserve
 local function reserve_for(list, time_ms)
   local reserve = { by_unit = {}, total = #list, ends_at = core.now() + (1 + OVERTIME_FRACTION) * time_ms }
+  local possible_trees = {} -- a unit whose process has asked for the record is a single behaviour
   for _, unit in ipairs(list) do
     reserve.by_unit[unit] = 1
+    if not unit.has_activation then table.insert(possible_trees, unit) end
   end
 
   local function count(unit)
     local tree = handover.walk(units.handover_of(unit))
     set_reserved(reserve, unit, math.max(tree.size, 1)) -- the walk misses a unit that is still starting
   end
-  tasks.each(list, count, UNITS_AT_ONCE, COUNT_FRACTION * time_ms)
+  tasks.each(possible_trees, count, UNITS_AT_ONCE, COUNT_FRACTION * time_ms)
   return reserve
 end
 

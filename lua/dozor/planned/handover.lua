@@ -47,6 +47,7 @@ local MAX_NAMED = 20 -- the most paths that one line of a report lists
 ---@field limit_ms number the shortest shutdown timeout of this process and its ancestors in the handover
 ---@field is_final boolean
 ---@field is_ready? boolean the result of the latest request to the process
+---@field has_replied? boolean the process was still running at that request
 
 ---@class dozor.planned.Losses what a supervisor forgets about its children in a restart, as lists of paths
 ---@field forgotten string[] the children that were added at run time
@@ -175,6 +176,7 @@ local function ask(tree, members, mode, round_ms)
 
     local timeout_ms = math.max(math.min(round_end - core.now(), time_left(tree, member)), LAST_ROUND_MS)
     local ok, err = pcall(core_request.call, member.pid, core_request.HAND_OVER, options, timeout_ms)
+    member.has_replied = ok
     member.is_ready = ok or err.code ~= "timeout" -- a process that has exited needs no more time
   end
   each(members, ask_one)
@@ -220,6 +222,12 @@ local function has_new_member(tree, earlier)
   return select_members(tree, function(member) return not is_known[member.pid] end)[1] ~= nil
 end
 
+--- Whether the handover is of one process, which is still running. It then cannot have a new member.
+local function is_one_live_process(tree)
+  local ids, member = tree.handover.ids, tree.members[1]
+  return ids and #ids == 1 and tree.size == 1 and member and member.has_replied
+end
+
 -- ---------------------------------------------------------------------------------------------- handovers --
 
 --- Waits until the children are ready, or until the deadline. The caller must then stop them, or `cancel`.
@@ -233,7 +241,7 @@ function M.prepare(handover)
   -- once more if it has new members. There is no third attempt, because a child whose `before_move` crashes
   -- would be a new member every time. A child that starts even later only runs `before_move` as its last
   -- turn.
-  local current = M.walk(handover)
+  local current = is_one_live_process(tree) and tree or M.walk(handover)
   if has_new_member(current, tree) then
     current.began = tree.began
     await_ready(current)

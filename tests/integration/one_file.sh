@@ -396,6 +396,12 @@ notes_of_commands_belong_to_the_directorys_owner() {
   expect err "only to an SQLite store"
   run 2 "$dozor" state keep --store missing/folder
   expect err "cannot write missing/folder/cluster.db.here"
+
+  mkdir named
+  touch named/shop.db.nodes
+  run 2 "$dozor" state keep --store named
+  expect err "specify the file, as in --store named/shop.db"
+  [ ! -e named/cluster.db.here ] || fail "a note was written for a file that no host uses"
 }
 
 check_reports_shared_supervisors_that_the_nodes_would_refuse() {

@@ -92,6 +92,21 @@ function M.restore(words, options)
   return 0
 end
 
+--- Returns the file that `keep` means by a directory. Refuses if only hosts with other files have used it.
+local function default_file(directory)
+  local other
+  for _, path in ipairs(require("dozor.cli.running").paths_in(directory)) do
+    local name = path:match "/([^/]*%.db)[^/]*$"
+    if name == "cluster.db" then return directory .. "/cluster.db" end
+    other = name or other
+  end
+
+  if other then
+    refuse("%s has no cluster.db; specify the file, as in --store %s/%s", directory, directory, other)
+  end
+  return directory .. "/cluster.db"
+end
+
 --- Makes a file the cluster's store (store/one_file.lua), whether or not it exists and its node is running.
 function M.keep(words, options)
   refuse_extra(words[2])
@@ -100,7 +115,7 @@ function M.keep(words, options)
     refuse "`dozor state keep` applies only to an SQLite store"
   end
 
-  local path = where:find "%.db$" and where or where .. "/cluster.db"
+  local path = where:find "%.db$" and where or default_file(where)
   luv.fs_mkdir(path:match "^(.*)/" or ".", 448) -- rwx for the owner
   write_note(path .. ".here", luv.fs_stat(path) and notes.OPENED or "")
   write_note(path .. ".unused", "")

@@ -55,17 +55,36 @@ static struct pid caller_of(dz_from from)
     return (struct pid){from.opaque[0], from.opaque[1], from.opaque[2]};
 }
 
+/* Sends `reply`, which ends the call. Takes ownership of the message. */
+static void send_reply(struct dz_context *context, dz_from from, struct msg *reply)
+{
+    struct proc *p = context->c->proc;
+    reply->from = context->c->pid;
+    reply->to = caller_of(from);
+    reply->ref = from.number;
+
+    process_mark_if_delegated(context->t, p, reply);
+    msg_free(calls_remove(&p->calls, reply->to, reply->ref));
+    if (pid_is_none(reply->to))
+        msg_free(reply);
+    else
+        proc_send_must(context->t, reply);
+}
+
 void context_reply(struct dz_context *context, dz_from from, const struct dz_builder *value)
 {
-    struct thread *t = context->t;
-    struct pid self = context->c->pid;
-    struct pid to = caller_of(from);
-    msg_free(calls_remove(&context->c->proc->calls, to, from.number));
+    static const uint8_t nil[] = {0xc0}; /* other nodes treat an empty reply as a protocol error */
+    struct msg *m = NULL;
+    if (value && value->buf.len) {
+        m = msg_new_copy(MSG_REPLY, value->buf.data, value->buf.len);
+    } else if (value) {
+        m = msg_new_must(MSG_REPLY, NULL, sizeof nil);
+        memcpy(m->bytes, nil, sizeof nil);
+    }
 
-    int err =
-        value ? proc_send_reply(t, self, to, from.number, value->buf.data, value->buf.len) : ERR_UNHANDLED;
-    if (err)
-        proc_send_error(t, self, to, from.number, err, NULL);
+    if (!m)
+        m = proc_send_make_error(PID_NONE, PID_NONE, 0, value ? ERR_NOMEM : ERR_UNHANDLED, NULL);
+    send_reply(context, from, m);
 }
 
 static int fail_on_value(struct dz_context *context, int err, const char *what)
@@ -528,14 +547,9 @@ static int refuse(dz_context *context, dz_from from, const dz_builder *error)
     if (!m)
         return leave_core(context, ERR_NOMEM);
 
-    m->to = caller_of(from);
-    m->from = context->c->pid;
-    m->ref = from.number;
     m->flags |= MSG_FAILED;
     m->reply_type = REPLY_REFUSAL;
-
-    msg_free(calls_remove(&context->c->proc->calls, m->to, m->ref));
-    proc_send_must(context->t, m);
+    send_reply(context, from, m);
     return leave_core(context, OK);
 }
 

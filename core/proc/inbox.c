@@ -10,6 +10,7 @@ static void deliver_to_thread(struct thread *t, struct msg *m)
     if (m->kind == MSG_NODE_LOST) {
         loss_of_links(t, (uint32_t)m->ref, m->given_up != 0);
         loss_of_calls(t, (uint32_t)m->ref);
+        loss_of_callers(t, (uint32_t)m->ref);
         msg_free(m);
     } else if (m->kind == MSG_TASK) {
         thread_run_task(t, m);

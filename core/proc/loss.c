@@ -1,6 +1,7 @@
 #include "proc/loss.h"
 
 #include "base/err.h"
+#include "proc/handover.h"
 #include "proc/links.h"
 #include "proc/process.h"
 #include "proc/send.h"
@@ -47,6 +48,38 @@ void loss_of_links(struct thread *t, uint32_t node, bool given_up)
         struct proc_link *l = list_entry(first, struct proc_link, remote);
         break_link(t, l->proc, l, given_up);
     }
+}
+
+/* Posts the CALL_ENDED that a caller on the lost node cannot send. The signal passes through the inbox, because
+ * its delivery changes the lists that are being searched. */
+static void end_if_from(struct thread *t, const struct proc *p, const struct msg *call, uint32_t node)
+{
+    if (call->kind != MSG_CALL || nodes_resolve(&t->rt->nodes, call->from.node) != node)
+        return;
+
+    struct msg *m = msg_new_must(MSG_CALL_ENDED, NULL, 0);
+    m->from = call->from;
+    m->to = p->pid;
+    m->ref = call->ref;
+    t->rt->ports.post(t->rt->ports.ctx, t, t->index, m);
+}
+
+static void end_calls_from(void *lost_node, struct thread *t, struct proc *p)
+{
+    uint32_t node = *(const uint32_t *)lost_node;
+    const struct msg *aside = p->role & ROLE_LEAVING ? mailbox_peek(handover_aside(p)) : NULL;
+
+    for (const struct msg *m = calls_next(&p->calls, NULL); m; m = calls_next(&p->calls, m))
+        end_if_from(t, p, m, node);
+    for (const struct msg *m = aside; m; m = msg_next(m))
+        end_if_from(t, p, m, node);
+    for (const struct msg *m = mailbox_peek(&p->mail); m; m = msg_next(m))
+        end_if_from(t, p, m, node);
+}
+
+void loss_of_callers(struct thread *t, uint32_t node)
+{
+    process_each(t, end_calls_from, &node);
 }
 
 static void fail_calls(struct thread *t, uint32_t node, bool only_addressed)

@@ -268,6 +268,26 @@ int names_redirect(struct names *n, struct msg **take)
     return err;
 }
 
+static bool mark_abandoned(struct mailbox *queue, const struct msg *signal)
+{
+    struct msg *m = mailbox_peek(queue);
+    while (m && !(m->kind == MSG_CALL && m->ref == signal->ref && pid_eq(m->from, signal->from)))
+        m = msg_next(m);
+
+    if (m)
+        m->flags |= MSG_ABANDONED;
+    return m != NULL;
+}
+
+void names_abandon_call(struct names *n, const char *text, size_t len, const struct msg *signal)
+{
+    pthread_mutex_lock(&n->lock);
+    const struct name *name = smap_get(&n->by_name, text, len);
+    if (name && name->vacancy && !mark_abandoned(&name->vacancy->earlier, signal))
+        mark_abandoned(&name->vacancy->later, signal);
+    pthread_mutex_unlock(&n->lock);
+}
+
 bool names_find_vacancy(struct names *n, const char *text, size_t len, uint32_t *id, uint32_t *thread)
 {
     pthread_mutex_lock(&n->lock);

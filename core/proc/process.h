@@ -8,6 +8,9 @@
 #include "proc/proc.h"
 #include "proc/wait.h"
 
+/* Calls `visit` for every process of this thread. `visit` may end the process but should not start any. */
+void process_each(struct thread *t, void (*visit)(void *ctx, struct thread *t, struct proc *p), void *ctx);
+
 /* --- creation --- */
 
 /* Installs a new process in its reserved slot, sets its state to READY and adds the process to this thread's

@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "proc/delay.h"
 #include "proc/send.h"
+#include "proc/wait.h"
 
 struct successor {
     struct pid pid;
@@ -38,14 +39,49 @@ static void retarget(struct thread *t, void *call)
         slot->proc->wait->target = c->to;
 }
 
+/* Sends the successor a CALL_ENDED if the local caller has stopped waiting, because the caller's own signal has
+ * gone to the exited process. Reposts itself like `retarget`. */
+static void end_if_abandoned(struct thread *t, void *call)
+{
+    const struct forwarded_call *c = call;
+    uint32_t thread = thread_of(t, c->from.owner);
+    if (thread != t->index) {
+        thread_post_copy_must(t, thread, end_if_abandoned, c, sizeof *c);
+        return;
+    }
+
+    const struct slot *slot = rt_slot(t->rt, c->from.owner);
+    const struct wait *w = slot && slot->proc ? slot->proc->wait : NULL;
+    if (!w || w->ref != c->from.num)
+        process_abandon_call(t, c->from.owner, c->to, c->from.num, false);
+}
+
+/* Sends a call to the successor, followed by a CALL_ENDED if it has ended on its way. Fails like proc_send. */
+static int forward_call(struct thread *t, struct msg **take)
+{
+    const struct nodes *nodes = &t->rt->nodes;
+    const struct msg *m = *take;
+    struct forwarded_call call = {{m->from, m->ref}, m->to};
+    bool has_ended = (m->flags & MSG_ABANDONED) || !nodes_has_session(nodes, m->from.node);
+
+    retarget(t, &call);
+    int err = proc_send(t, take);
+    if (err)
+        return err;
+
+    if (has_ended)
+        process_abandon_call(t, call.from.owner, call.to, call.from.num, false);
+    else if (nodes_is_self(nodes, call.from.owner.node))
+        end_if_abandoned(t, &call);
+    return OK;
+}
+
 /* Sends the message to `m->to`, and takes ownership of the message. If `err` is set or the send fails, a call
  * gets an error reply, and any other message is dropped. */
 static void forward(struct thread *t, struct msg *m, int err)
 {
-    if (!err && m->kind == MSG_CALL)
-        retarget(t, &(struct forwarded_call){{m->from, m->ref}, m->to});
     if (!err)
-        err = proc_send(t, &m);
+        err = m->kind == MSG_CALL ? forward_call(t, &m) : proc_send(t, &m);
     if (err && m->kind == MSG_CALL)
         proc_send_error(t, m->to, m->from, m->ref, err, NULL);
     msg_free(m);

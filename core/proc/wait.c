@@ -1,7 +1,14 @@
 #include "proc/wait.h"
 
+#include <string.h>
+#include "base/alloc.h"
 #include "proc/lease.h"
 #include "proc/send.h"
+
+struct named_callee {
+    size_t node_len, name_len;
+    char text[]; /* the node's id, and then the name */
+};
 
 static void wait_timed_out(struct thread *t, struct timer *timer)
 {
@@ -25,6 +32,41 @@ void process_time_wait(struct thread *t, struct wait *w, uint64_t timeout_ns)
     timer_start_lazy(t, &w->timer, timeout_ns);
 }
 
+void process_name_callee(struct wait *w, const char *node, size_t node_len, const char *name, size_t name_len)
+{
+    ASSERT(w->kind == WAIT_REPLY && !w->named);
+    struct named_callee *callee = w->named = mem_alloc(sizeof *callee + node_len + name_len);
+    if (!callee)
+        return;
+
+    callee->node_len = node_len;
+    callee->name_len = name_len;
+    memcpy(callee->text, node, node_len);
+    memcpy(callee->text + node_len, name, name_len);
+}
+
+/* True if the reply to a call to a name on another node has not come from the callee. A signal after every
+ * reply would be simpler, but would make each such call almost half as expensive again. */
+static bool is_delegated(const struct nodes *nodes, const struct wait *w, const struct msg *reply)
+{
+    return (reply->flags & MSG_DELEGATED) ||
+           nodes_resolve(nodes, reply->from.node) != nodes_resolve(nodes, w->target.node);
+}
+
+/* Sends a CALL_ENDED to the name that the process has called. If the node is lost, it ends the call itself. */
+static __attribute__((noinline)) void end_named_call(struct thread *t, const struct wait *w)
+{
+    const struct ports *ports = &t->rt->ports;
+    const struct named_callee *callee = w->named;
+    struct msg *m = msg_new_must(MSG_CALL_ENDED, w->timed_out ? t->rt->reasons[REASON_TIMEOUT] : NULL, 0);
+    m->from = w->proc->pid;
+    m->ref = w->ref;
+
+    (void)ports->wire_named(ports->remote, t, callee->text, callee->node_len, callee->text + callee->node_len,
+                            callee->name_len, &m);
+    msg_free(m);
+}
+
 void process_unwait(struct thread *t, struct proc *p)
 {
     struct wait *w = p->wait;
@@ -36,8 +78,15 @@ void process_unwait(struct thread *t, struct proc *p)
     if (w->listed)
         list_remove(&w->remote);
 
-    if (w->kind == WAIT_REPLY && !w->replied)
+    if (w->named) {
+        if (!w->replied)
+            end_named_call(t, w);
+        mem_free(w->named);
+        w->named = NULL;
+    } else if (w->kind == WAIT_REPLY && !w->replied) {
         process_abandon_call(t, p->pid, w->target, w->ref, w->timed_out);
+    }
+
     if (w->reply)
         msg_free(w->reply);
     w->reply = NULL;
@@ -83,7 +132,11 @@ void process_on_reply(struct thread *t, struct proc *p, struct msg *m)
     }
 
     w->replied = true;
-    process_end_call(t, p->pid, w->target, w->ref, m->from);
+    if (!w->named)
+        process_end_call(t, p->pid, w->target, w->ref, m->from);
+    else if (is_delegated(&t->rt->nodes, w, m))
+        end_named_call(t, w);
+
     w->reply = m;
     process_wake(t, p);
 }

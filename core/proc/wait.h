@@ -22,6 +22,10 @@ static inline void process_wait(struct thread *t, struct proc *p, struct wait *w
     if (timeout_ns != TIME_FOREVER)
         process_time_wait(t, w, timeout_ns);
 }
+/* Call once the call of this wait has been sent to a name on another node. Copies the strings, so that a
+ * CALL_ENDED can follow the call. Without memory, the callee gets no such signal. */
+void process_name_callee(struct wait *w, const char *node, size_t node_len, const char *name,
+                         size_t name_len);
 /* Cleans up a finished wait after its result has been read. Stops the timer and unlinks the wait, so that the
  * caller can reuse the wait's memory. An unread reply is freed. If the request got no reply, the callee is
  * sent a CALL_ENDED. */
@@ -37,6 +41,12 @@ void process_abandon_call(struct thread *t, struct pid caller, struct pid callee
  * did not come from `callee`, then `callee` is notified that the request is no longer pending. If the request
  * is a SPAWN that is still in progress, the notification cancels the start. */
 void process_end_call(struct thread *t, struct pid caller, struct pid callee, uint64_t ref, struct pid by);
+/* Sets MSG_DELEGATED if that applies. Call before p removes the pending call and sends `reply`. */
+static inline void process_mark_if_delegated(const struct thread *t, const struct proc *p, struct msg *reply)
+{
+    if (!nodes_is_self(&t->rt->nodes, reply->to.node) && !calls_find(&p->calls, reply->to, reply->ref))
+        reply->flags |= MSG_DELEGATED;
+}
 /* Discards a REPLY that arrived too late. If the reply announces a new process, that process is stopped. */
 void process_drop_late(struct thread *t, struct msg *reply);
 

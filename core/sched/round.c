@@ -188,19 +188,7 @@ uint64_t sched_next_ns(struct worker *w)
 void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread *t, struct proc *p),
                         void *ctx)
 {
-    struct table *table = &w->thread.rt->table;
-    struct slot *slot;
-    for (uint32_t i = 1; (slot = table_slot(table, i)); i++) {
-        /* acquire: pairs with the release in table_reserve. The generation is read twice to make sure that
-         * the slot was not reused while `thread` was read. */
-        uint32_t gen = atomic_load_explicit(&slot->gen, memory_order_acquire);
-        bool here = atomic_load_explicit(&slot->thread, memory_order_acquire) == w->thread.index;
-        if (!here || gen % 2 == 0 || atomic_load_explicit(&slot->gen, memory_order_relaxed) != gen)
-            continue;
-
-        if (slot->proc)
-            visit(ctx, &w->thread, slot->proc);
-    }
+    process_each(&w->thread, visit, ctx);
 }
 
 /* --- waking --- */

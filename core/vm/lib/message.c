@@ -393,17 +393,20 @@ static int request_named(lua_State *L, const struct named_dest *n, struct msg **
 {
     struct vm *vm = vm_state(L);
     struct msg *m = *take;
+    bool is_call = m->kind == MSG_CALL;
     m->from = vm->current->pid;
-    if (m->kind == MSG_CALL)
+    if (is_call)
         activity_describe_name(vm, n);
     m->ref = vm_wait_reply(L, named_dest_placeholder(n, &vm->shared->rt->nodes), timeout);
-    if (m->kind == MSG_CALL)
+    if (is_call)
         activity_note_call(vm, vm->running, false);
 
     int err = named_dest_send(n, vm->thread, take);
+    if (!err && is_call)
+        process_name_callee(vm->current->wait, n->node, n->node_len, n->name, n->name_len);
     if (!err)
         return wait_park(L);
-    if (err == ERR_OVERLOADED && m->kind == MSG_CALL)
+    if (err == ERR_OVERLOADED && is_call)
         return unsent_park_request(L, take, n, timeout);
 
     vm_wait_abandon(L);
@@ -640,6 +643,7 @@ static int send_reply(lua_State *L, bool failed)
         m->reply_type = REPLY_REFUSAL;
     }
 
+    process_mark_if_delegated(vm->thread, self, m);
     if (vm->running && vm->running->holds_outgoing)
         return held_add(L, vm->running, &m, NULL);
 

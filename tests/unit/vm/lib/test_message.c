@@ -90,7 +90,9 @@ static void message_to_a_remote_name_is_sent_by_name(void **state)
     machine_run(m, REMOTE "dozor.cast(far, 1)");
     assert_int_equal(w.taken, 3);
     machine_run(m, REMOTE "fails('timeout', dozor.call, there, 1, 10)");
-    assert_int_equal(w.kind, MSG_CALL);
+    assert_int_equal(w.taken, 5); /* the call, and then its end */
+    assert_int_equal(w.kind, MSG_CALL_ENDED);
+    assert_string_equal(w.name, "x");
     assert_int_not_equal(w.ref, 0);
     machine_run(m, REMOTE "core.request(there, 7, nil, 10) fails('timeout', core.result)");
     assert_int_equal(w.kind, MSG_REQUEST);

@@ -26,7 +26,7 @@ function(dz_inject_mutant mistake fault heat operation place)
     PASS_REGULAR_EXPRESSION "HARM in" COMMAND ${sweep} ${fault} ${heat} 1 ${operation})
 endfunction()
 dz_inject_mutant(torn_batch abrupt warm enqueue store/client.lua)
-dz_inject_mutant(torn_pool_metrics abrupt cold pool /pool.lua)
+dz_inject_mutant(torn_pool_metrics abrupt cold pool pool/queue.lua)
 dz_inject_mutant(torn_sockets abrupt cold socket sockets.lua)
 dz_inject_mutant(shared_depth kill warm coroutine boot.lua)
 

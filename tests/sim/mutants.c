@@ -335,7 +335,7 @@ static const struct replacement {
     {"torn_histogram", "dozor.runtime.metrics", "series_observe(series, cell, value)",
      "series_add(series, 0, value) local _ = select(1, unpack({}, 1, 40)) series_add(series, cell, 1)"},
     /* The first of several metrics shows that all are defined. */
-    {"torn_pool_metrics", "dozor.pool", "if not refusals then", "if not waits then"},
+    {"torn_pool_metrics", "dozor.pool.queue", "if not refusals then", "if not waits then"},
     /* A module that is loaded again does not get its new methods adapted. */
     {"torn_sockets", "dozor.boot.sockets", "meta.__index.settimeout ~= settimeout", "not originals[meta]"},
     /* One counter has the depth of all coroutines. */

@@ -212,3 +212,36 @@ it("a program without a protocol handles no request", function()
   raises("unhandled_call", program.call, pid, "count")
   dozor.stop(pid)
 end)
+
+describe("a pool of programs", function()
+  local function start_pool(options) return dozor.spawn("pool", { { behavior = "program", args = { options }, size = 1 } }) end
+  local LARGE = ("x"):rep(2 ^ 20) -- exceeds the pipe
+
+  for name, params in pairs { ["a short call"] = { "x" }, ["a call that exceeds the pipe"] = { LARGE } } do
+    it(("passes on %s that an exiting program has not read"):format(name), function()
+      local path, wait = gate()
+      local pid = start_pool(worker(("answer $$; %s; exit"):format(wait)))
+      local first = program.call(pid, "pid")
+      ask(pid, "pid", params)
+      wait_until(function() return dozor.pool.stats(pid).free == 0 end)
+      open(path)
+
+      truthy(next_with "result" ~= first, "another program")
+      dozor.kill(pid)
+    end)
+
+    it(("does not repeat %s of which a program has read a part"):format(name), function()
+      local bytes = #params[1] > 1 and 100000 or 1
+      local pid = start_pool(worker(("answer $$; dd bs=1 count=%d >/dev/null 2>&1; exit 3"):format(bytes)))
+      program.call(pid, "pid")
+      equal(raises("call_failed", program.call, pid, "pid", params, "infinity").reason.exit_code, 3)
+      dozor.kill(pid)
+    end)
+  end
+
+  it("fails the calls of a program that has never answered, with its reason", function()
+    local pid = start_pool { command = "sleep 0.05; exit 3", protocol = "jsonrpc", log_level = false }
+    equal(raises("call_failed", program.call, pid, "pid", nil, "infinity").reason.exit_code, 3)
+    dozor.kill(pid)
+  end)
+end)

@@ -617,13 +617,6 @@ static int put_back_call(lua_State *L)
     return 0;
 }
 
-static int is_remote_call(lua_State *L)
-{
-    struct ref from;
-    lua_pushboolean(L, vm_to_ref(L, 1, &from) && !nodes_is_self(&vm_rt(L)->nodes, from.owner.node));
-    return 1;
-}
-
 /* handles_notice() -> whether the running handle_info got its message from the core, not from dozor.send */
 static int handles_notice(lua_State *L)
 {
@@ -711,7 +704,6 @@ const luaL_Reg lib_process[] = {
     {"begin_pool", begin_pool},
     {"put_back_call", put_back_call},
     {"retire_member", retire_member},
-    {"is_remote_call", is_remote_call},
     {"handles_notice", handles_notice},
     {"handled_from", handled_from},
     {"own_info", own_info},

@@ -65,6 +65,15 @@ end
 ---@param fd integer
 function M.close(fd) C.dozor_close(fd) end
 
+--- Returns the number of bytes in a pipe. Either end will do, even after the other has been closed.
+---@param fd integer
+---@return integer
+function M.unread_bytes(fd)
+  local count = ffi.new "int[1]"
+  C.dozor_io_ioctl(fd, FIONREAD, count)
+  return count[0]
+end
+
 -- ------------------------------------------------------------------------------------------------ sockets --
 
 local function socket_option(fd, level, name, ctype)

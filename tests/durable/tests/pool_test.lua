@@ -1,5 +1,6 @@
 --- pool_test.lua - the stops of a pool and of its members, in simulated time. spec/pool_spec.lua has the rest.
 
+local command = require "support.command"
 local dozor = require "dozor"
 local test = require "dozor.test"
 local wait = require "support.wait"
@@ -131,6 +132,26 @@ test("a shared pool that moves to another node takes its queued calls along", fu
     dozor.supervisor.restart_child("pools", "pool", dozor.node())
   end
   for n, outcome in ipairs(call_all(pool, 40, move)) do test.equal(outcome, n) end
+end)
+
+test("a pool's successor forgets the queued calls of a node that is lost while they are handed on", function()
+  local box = test.start_node()
+  local first = start_doublers(1)
+  for n = 1, 30 do
+    local call = { to = { name = "doublers", node = dozor.node() }, message = 2 * n, timeout_ms = "infinity" }
+    dozor.cast(dozor.spawn("forwarder", {}, { node = box }), call)
+  end
+  test.eventually(function() return dozor.pool.stats(first).queued == 29 end)
+
+  dozor.spawn(command, { "restart", "top/pool" })
+  dozor.monitor(first)
+  dozor.receive "infinity"
+  test.crash_node(box)
+
+  local count = #handled
+  dozor.sleep(2000)
+  test.equal({ #handled, dozor.pool.stats("doublers").free, dozor.pool.stats("doublers").queued }, { count, 1, 0 })
+  assert(count < 30)
 end)
 
 test("the calls avoid a member that is stopping by itself", function()

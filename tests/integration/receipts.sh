@@ -105,6 +105,10 @@ planned_operations_fail_no_call_even_without_retries() {
   run 0 "$dozor" restart renderers
   goes_on "after a restart"
 
+  run 0 "$dozor" restart renderers/pool-1 --members
+  expect out "replaced 1 member"
+  goes_on "after a restart of the members"
+
   run 0 "$dozor" drain box-3
   goes_on "after a drain"
 }

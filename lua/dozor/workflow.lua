@@ -259,7 +259,7 @@ local function on_info(definition, message, state)
   elseif type(message) ~= "table" or message.type ~= "exit" then
     local text = "the workflow '%s' has dropped a message from dozor.send; use dozor.ref or dozor.queue"
     diagnostics.report(text:format(activation.class.name))
-  elseif driver.is_attempt(state, message.pid) then
+  elseif driver.note_exit(state, message) then
     driver.finish(driver.begin(definition, state))
   end
 end
@@ -314,6 +314,7 @@ end
 ---@return dozor.Behavior
 return function(definition)
   local checked = definitions.new(definition)
+  checked.needs_last_turn = driver.needs_last_turn
   local function is_ordered_here(message) return is_ordered(checked, message) end
 
   return {

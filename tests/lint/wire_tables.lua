@@ -30,7 +30,7 @@ local LOCAL = {
 local TYPES = [[
   control.QueryCall control.QueryReply durable.IdentifiedRequest groups.All groups.Change planned.Change
   planned.Command planned.DirectorReply planned.Update reload.Reply reload.Request routing.HomeQuestion routing.HomeReply
-  durable.ActivationRequest groups.Credit runtime.Activity routing.FileQuestion store.FileFacts
+  durable.ActivationRequest groups.Credit runtime.Activity routing.FileQuestion store.FileFacts planned.CommandNotice
 ]]
 
 local REQUEST_FILES = "coordinator/claims.lua coordinator/directory.lua coordinator/mover.lua coordinator/units.lua"

@@ -75,6 +75,7 @@ local lease_driver = require "dozor.coordinator.lease_driver"
 local log = require "dozor.log"
 local losses = require "dozor.coordinator.losses"
 local mover = require "dozor.coordinator.mover"
+local ongoing = require "dozor.planned.ongoing"
 local paths = require "dozor.runtime.path"
 local pauses = require "dozor.coordinator.pauses"
 local peers = require "dozor.coordinator.peers"
@@ -219,6 +220,7 @@ end
 ---@param profile dozor.coordinator.Profile
 function immediate.profile(profile)
   if profile.is_stopping or profile.is_leaving then peer_stopped_at = core.now() end
+  if profile.is_stopping then ongoing.note_stopping(profile.node, profile.is_leaving) end
   local before = peers.others[profile.node]
   peers.learn(profile)
   losses.note_profile(profile)

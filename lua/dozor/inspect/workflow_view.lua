@@ -3,6 +3,7 @@
 --- because they may be confidential.
 
 local core = require "dozor.core"
+local count_attempts = require("dozor.workflow.steps").count_attempts
 local history = require "dozor.durable.history"
 local json = require "dozor.json"
 local key_of = require("dozor.workflow.steps").key_of
@@ -112,7 +113,7 @@ local function open_step(run, failed_items)
 
   if not open.supervisor then
     for _, task in ipairs(open.tasks) do
-      if not open.items then step.attempts = task.attempts end
+      if not open.items then step.attempts = count_attempts(task) end
       if task.state == "running" then step.status = "running" end
       step.wake_at = math.min(step.wake_at or math.huge, task.wake_at)
     end

@@ -9,6 +9,7 @@
 
 local core = require "dozor.core"
 local log = require "dozor.log"
+local ongoing = require "dozor.planned.ongoing"
 local paths = require "dozor.runtime.path"
 local core_request = require "dozor.runtime.request"
 local tasks = require "dozor.runtime.tasks"
@@ -339,6 +340,7 @@ local function list_of(all)
   if #all <= MAX_NAMED then return shown end
   return ("%s and %d more"):format(shown, #all - MAX_NAMED)
 end
+M.list_of = list_of
 
 --- Returns a tree's losses, or nil if it has none.
 ---@param tree dozor.planned.Tree
@@ -375,6 +377,7 @@ function M.report(tree, level)
   if tree.busy[1] then
     local text = "a child is still busy, and shutdown_timeout_ms is running out; its calls may fail"
     log.warn(text, { child = list_of(tree.busy) })
+    ongoing.note_interrupted(tree.busy)
   end
   for _, line in ipairs(M.describe_losses(tree)) do
     log[level or "warn"](line.text, { children = line.children })

@@ -8,8 +8,11 @@ local store = require "dozor.store.client"
 local commands = require "dozor.workflow.commands"
 local errors = require "dozor.runtime.errors"
 local diagnostics = require "dozor.runtime.diagnostics"
+local interruptions = require "dozor.workflow.interruptions"
+local ongoing = require "dozor.planned.ongoing"
 local process = require "dozor.process"
 local core_request = require "dozor.runtime.request"
+local steps = require "dozor.workflow.steps"
 local timings = require "dozor.runtime.timings"
 local util = require "dozor.runtime.util"
 local values = require "dozor.workflow.values"
@@ -25,6 +28,8 @@ local MISUSES = util.set_of { "bad_argument", "bad_message", "unhandled_call" }
 ---@field workflow string its path
 ---@field key string the same in each attempt
 ---@field pid dozor.Pid
+---@field began number on the clock of `core.now`
+---@field is_early boolean it has begun during the node's start, and is not the only attempt
 ---@field works? dozor.durable.Work[] see durable/repeats.lua
 ---@field outcome? dozor.workflow.Outcome
 ---@field bug? table the attempt has used `flow`
@@ -76,11 +81,27 @@ local function outcome_of_function(attempt, ok, result, err)
   return { status = "failed", error = result.error }
 end
 
+--- Gives the outcome of a function its verdict if the failure does not count, and returns the outcome.
+---@param outcome dozor.workflow.Outcome
+---@return dozor.workflow.Outcome
+local function judge(attempt, outcome)
+  local err = outcome.error
+  if not err or outcome.verdict or err.final == true then return outcome end
+
+  if interruptions.is_planned(err, attempt.began) then
+    outcome.verdict = "interrupted"
+  elseif attempt.is_early then
+    outcome.verdict = "early"
+  end
+  return outcome
+end
+
 --- Returns why an attempt counts as failed work, or nil. A receiver's refusal and a final error are answers.
 ---@param outcome dozor.workflow.Outcome
 local function failure_of(attempt, outcome)
   local err = outcome.status == "failed" and outcome.error
   if not err or err.final == true or err.is_reply and outcome.verdict then return nil end
+  if outcome.verdict == "interrupted" or outcome.verdict == "early" then return nil end
   return core.redact(("step %s: %s"):format(attempt.name, tostring(err.message or err.code)))
 end
 
@@ -98,7 +119,7 @@ local function run_with_timeout(attempt, ...)
 
   local function expire()
     process.sleep(timeout_ms)
-    attempt.outcome = timed_out()
+    attempt.outcome = judge(attempt, timed_out())
     core.end_work(failure_of(attempt, attempt.outcome))
     process.kill(attempt.pid)
   end
@@ -114,8 +135,8 @@ end
 
 local function run_function(attempt, ...)
   core_request.attempts[attempt.pid] = attempt
-  if attempt.command.timeout_ms then return run_with_timeout(attempt, ...) end
-  return outcome_of_function(attempt, xpcall(attempt.command.fn, classify_error, ...))
+  if attempt.command.timeout_ms then return judge(attempt, run_with_timeout(attempt, ...)) end
+  return judge(attempt, outcome_of_function(attempt, xpcall(attempt.command.fn, classify_error, ...)))
 end
 
 -- -------------------------------------------------------------------------------------------------- calls --
@@ -187,12 +208,14 @@ end
 ---@return dozor.workflow.Attempt
 function M.start(command, task, key)
   local attempt = { name = command.name, command = command, workflow = core.own_path(), key = key }
+  attempt.began = core.now()
+  attempt.is_early = command.max_attempts ~= 1 and ongoing.is_starting()
 
   local function body()
     process.receive()
-    core.begin_attempt(command.timeout_ms, task.attempts < (command.max_attempts or math.huge))
+    core.begin_attempt(command.timeout_ms, attempt.is_early or steps.has_attempts_left(task, command))
     if timings.begin("step", timings.INTERNAL, attempt.workflow, command.name) then
-      core.describe_span(command.name, "dozor.attempt", task.attempts)
+      core.describe_span(command.name, "dozor.attempt", steps.count_attempts(task))
     end
 
     if command.kind == "call" then
@@ -210,6 +233,15 @@ function M.start(command, task, key)
   attempt.pid = core_request.without_flush(process.spawn, body, nil, { link = true })
   process.send(attempt.pid, "begin")
   return attempt
+end
+
+--- Notes why an attempt's process has exited. It may have been linked to a helper whose call was cut off.
+---@param attempt dozor.workflow.Attempt
+---@param reason any
+function M.note_exit(attempt, reason)
+  if attempt.outcome or attempt.command.kind == "call" or type(reason) ~= "table" then return end
+  local outcome = judge(attempt, { status = "failed", error = values.error_of(reason) })
+  if outcome.verdict then attempt.outcome = outcome end
 end
 
 ---@param attempt dozor.workflow.Attempt

@@ -51,6 +51,7 @@ M.INTERNAL = true
 ---@field signals? table<string, true|fun(value: any): dozor.Error?> nil if any name is accepted
 ---@field operations table<string, { error_of: function }> as in dozor.durable.Declaration, like `names`
 ---@field names string[]
+---@field needs_last_turn? fun(state: table): boolean for durable/activation.lua; see driver.lua
 
 ---@class dozor.workflow.Request a message that has been checked
 ---@field operation string a built-in operation, or "signal"
@@ -161,6 +162,7 @@ local function read_await(definition, field)
   if not M.is_name(field) then
     return nil, refusal("invalid_input", "the argument of 'await' must be the name of a field of the state")
   end
+
   if definition.fields and not definition.fields[field] then
     return nil, unknown(definition, field, util.sorted_keys(definition.fields), "field")
   end

@@ -20,6 +20,7 @@ local log = require "dozor.log"
 local machine = require "dozor.workflow.machine"
 local metrics = require "dozor.runtime.metrics"
 local activations = require "dozor.durable.activation"
+local ongoing = require "dozor.planned.ongoing"
 local paths = require "dozor.runtime.path"
 local places = require "dozor.workflow.places"
 local process = require "dozor.process"
@@ -98,6 +99,7 @@ function M.begin(definition, state)
     has_expired = retention.has_expired(definition, workflow, now),
     delay_ms = backoff.delay_ms,
     take_place = take_place,
+    is_node_starting = ongoing.is_starting,
     actions = {},
     rows = {},
     bytes = 0,
@@ -470,13 +472,16 @@ local function collect_attempts(turn)
   end
 end
 
---- Returns true if the pid is that of an attempt whose end has not been recorded.
+--- Notes the exit of a linked process. Returns true if it is an attempt whose end has not been recorded.
 ---@param state table
----@param pid dozor.Pid
+---@param exit { pid: dozor.Pid, reason: any }
 ---@return boolean
-function M.is_attempt(state, pid)
+function M.note_exit(state, exit)
   for _, attempt in pairs(getmetatable(state).attempts) do
-    if attempt.pid == pid then return true end
+    if attempt.pid == exit.pid then
+      attempts.note_exit(attempt, exit.reason)
+      return true
+    end
   end
   return false
 end
@@ -490,6 +495,28 @@ local function release_mover(runtime)
   process.reply(runtime.mover, true)
   runtime.mover = nil
   runtime.moving_until = core.now() + MOVE_MS
+end
+
+--- Saves with each running attempt whether a handover is in progress, because `terminate` cannot save. The
+--- mark is removed again if the move is cancelled.
+local function mark_handover(turn)
+  local step = turn.run.step
+  if not (step and steps.NEEDS_PLACE[step.kind]) then return end
+
+  local is_handed_over = is_moving(turn.runtime)
+  for _, task in ipairs(step.tasks) do
+    local attempt = turn.runtime.attempts[task.index]
+    if attempt then task.is_handed_over = is_handed_over and attempt.command.max_attempts ~= 1 or nil end
+  end
+end
+
+--- Whether `before_move` must run again before the stop, because an attempt has outlived its handover, or has
+--- begun after it.
+---@param state table
+---@return boolean
+function M.needs_last_turn(state)
+  local runtime = getmetatable(state)
+  return next(runtime.attempts) ~= nil and not is_moving(runtime)
 end
 
 --- Handles `before_move`. A move waits for the running attempts, so that they need not be repeated. A call
@@ -506,7 +533,7 @@ function M.before_move(turn, from)
     steps.abandon_call(turn, step.tasks[1])
   end
 
-  if attempt then return M.finish(turn) end
+  if attempt or next(runtime.attempts) then return M.finish(turn) end
   release_mover(runtime)
 end
 
@@ -536,6 +563,7 @@ local function continue(turn)
   collect_attempts(turn)
   perform_actions(turn)
 
+  mark_handover(turn)
   local is_held = is_moving(runtime) and machine.is_active(turn.workflow)
   release_mover(runtime)
   run.is_moving = is_held or nil
@@ -553,7 +581,7 @@ local function settle_places(turn)
   for _, attempt in pairs(turn.runtime.attempts) do
     if steps.NEEDS_PLACE[attempt.command.kind] then running = running + 1 end
   end
-  places.settle(turn.runtime.ticket, running, turn.awaits_place)
+  places.settle(turn.runtime.ticket, running, turn.awaits_place and not turn.awaits_start)
 end
 
 --- Ends a turn that may have changed the workflow.

@@ -11,6 +11,7 @@ local act, append = steps.act, steps.append
 
 local MAX_SIGNALS, MAX_SIGNAL_BYTES = 1000, 4 * 1024 * 1024
 local EARLY_MS = 24 * 3600 * 1000 -- how long messages wait for the start
+local START_POLL_MS = 1000 -- how often a step checks whether its node has started
 local FIRST_WATCH_MS, LONGEST_WATCH_MS = 3000, 30000
 local HAS_ENDED = { done = true, failed = true, cancelled = true }
 M.HAS_ENDED = HAS_ENDED
@@ -445,6 +446,7 @@ function M.settle(decision)
   local workflow, run, now = decision.workflow, decision.run, decision.now
   local step, progress = run.step, progress_of(workflow, now, decision.awaits_place)
   local wake_at = decision.has_more and now or progress.wake_at
+  if decision.awaits_start then wake_at = math.min(wake_at, now + START_POLL_MS) end
 
   workflow.error = nil
   workflow.failures = nil

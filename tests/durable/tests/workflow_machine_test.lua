@@ -52,6 +52,7 @@ local function started()
   local workflow = machine.new(0)
   local model = setmetatable({ workflow = workflow, run = workflow.dozor_run, journal = journals.new(), now = 0 }, Model)
   function model.take_place() return true end
+  function model.is_node_starting() return false end
   function model.delay_ms(_, failures) return failures * 1000 end
   test.equal(model:apply(machine.start, {}, { key = "k", version = 1 }), "start")
   return model

@@ -32,6 +32,7 @@ local refuse = activations.refuse
 local INTERNAL = definitions.INTERNAL
 local SMALL_SIGNAL_BYTES = 64 * 1024
 local NOT_STARTED = { code = "not_started", message = "the workflow has not been started" }
+local NOT_FAILED = { code = "invalid_input", message = "only a failed workflow can be retried from a step" }
 local OTHER_INPUT = { code = "already_started", message = "the workflow has started with another input" }
 local IS_ORDERED = util.set_of { "cancel", "resume", "retry" }
 local READS = util.set_of { "get", "await", "result" }
@@ -83,9 +84,11 @@ end
 
 function handle.cancel(turn, _, sent_at) return machine.cancel(turn, sent_at) end
 
-function handle.retry(turn)
+function handle.retry(turn, request)
   if not turn.workflow.status then return NOT_STARTED end
-  if machine.is_unfinished(turn.workflow) then return machine.retry_now(turn) end
+  if machine.is_unfinished(turn.workflow) then
+    return request.name and NOT_FAILED or machine.retry_now(turn)
+  end
 
   local err = machine.retry_error(turn.workflow)
   if err then return err end
@@ -94,8 +97,9 @@ function handle.retry(turn)
   err = retention.retry_error(turn, rows)
   if err then return err end
 
-  local saved = journals.of(assert(rows)).steps
-  return machine.reopen(turn, saved[#saved])
+  local journal = journals.of(assert(rows))
+  if request.name then return driver.rerun(turn, journal, request.name) end
+  return machine.reopen(turn, journal.steps[#journal.steps])
 end
 
 function handle.forget(turn) turn.run.forgets_at_end = true end

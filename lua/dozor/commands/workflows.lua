@@ -20,7 +20,7 @@ local M = {}
 local SAMPLE = 1000 -- how many records are read at a time
 local SAMPLE_MS, COUNT_MS = 5000, 3000 -- for a supervisor's first records, and for all its other queries
 local CAUSES, SHOWN_CAUSES = 20, 3
-local ACTION_OPTIONS = { "failed", "stuck", "where", "all", "rate", "dry-run" }
+local ACTION_OPTIONS = { "failed", "stuck", "where", "all", "from", "rate", "dry-run" }
 
 --- In the order of their importance, because the time may not suffice for all.
 local GROUPS = { "stuck", "failed", "running", "waiting", "paused", "cancelled", "done" }
@@ -44,6 +44,7 @@ local PROBLEMS = { "stuck", "failed" }
 ---@field count integer
 ---@field example string a path
 ---@field can_retry boolean false if the example's outcome is final, as a child's is
+---@field needs_step? true the example has not failed in its last step, so only `--from` can retry it
 ---@field since? number Unix ms
 ---@field last_at? number when the last of these workflows has failed
 
@@ -73,8 +74,10 @@ local function causes_of(problem, list)
   for _, record in ipairs(list) do
     local workflow, words = record.workflow, workflow_records.cause_of(record.workflow)
     if not by_text[words] then
+      local run = workflow.dozor_run
       by_text[words] = { problem = problem, text = words, count = 0, example = record.path }
-      by_text[words].can_retry = problem == "stuck" or not machine.retry_error(workflow)
+      by_text[words].can_retry = problem == "stuck" or run.steps > 0 and not machine.retry_error(workflow)
+      by_text[words].needs_step = run.has_final_step
     end
 
     local cause = by_text[words]
@@ -201,7 +204,8 @@ local function print_summaries(out, summaries)
   local supervisor = text.quoted(root_of(example.example))
   out("to see one: dozor why %s\n", text.quoted(example.example))
   if example.can_retry then
-    out("after a fix: dozor workflows retry %s --%s\n", supervisor, example.problem)
+    local from = example.needs_step and " --from STEP" or ""
+    out("after a fix: dozor workflows retry %s --%s%s\n", supervisor, example.problem, from)
   end
 end
 

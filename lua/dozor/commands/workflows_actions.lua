@@ -108,6 +108,9 @@ local function check_filters(action, options, path)
   if options.failed and action ~= "retry" then
     serve.refuse "--failed is valid only with retry, because a failed workflow has ended"
   end
+  if options.from and (action ~= "retry" or options.stuck or not (path or options.failed)) then
+    serve.refuse "--from is valid only with retry, and needs an ID or --failed"
+  end
 end
 
 --- Returns the conditions of each query, because a query has no "or".
@@ -146,7 +149,8 @@ end
 
 ---@param run dozor.commands.BulkRun
 local function call_batch(run, batch)
-  local message = ACTIONS[run.action].message
+  local from = run.client.options.from
+  local message = from and { retry = { from = from } } or ACTIONS[run.action].message
   local function call(path) address.call_once("<@" .. path .. ">", message) end
 
   for i, outcome in ipairs(nodes.at_once(batch, call, "infinity")) do
@@ -254,8 +258,8 @@ function M.run(client)
   run.print_progress = serve.progress_printer(client, PROGRESS_MS)
 
   if not options["dry-run"] then
-    local filters = not path and table.concat(filter_words(options), " ") or nil
-    client.audit("workflows " .. action, path or supervisor, filters)
+    local words = util.append(filter_words(options), { options.from and "--from " .. options.from })
+    client.audit("workflows " .. action, path or supervisor, words[1] and table.concat(words, " "))
   end
   if path then
     apply(run, { path })

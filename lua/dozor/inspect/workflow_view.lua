@@ -41,6 +41,7 @@ local ERROR_BYTES = 1000
 ---@field child_count integer children that the current step is waiting for
 ---@field children { path: string, status: string }[] the first of them; "lost" if one will never report
 ---@field can_retry boolean
+---@field can_retry_from boolean it has failed, and can run again from one of its steps
 
 ---@class dozor.inspect.Step
 ---@field name string
@@ -198,6 +199,7 @@ local function describe(path, workflow)
   add_rows(view, rows, run)
   add_children(view, path, workflow)
   view.can_retry = can_retry(workflow, view)
+  view.can_retry_from = run.steps > 0 and extent ~= "expired" and not machine.retry_error(workflow)
   return view
 end
 
@@ -316,6 +318,9 @@ local function print_advice(out, path, workflow)
 
   if workflow.status == "paused" then advise("to let it continue", "resume") end
   if workflow.can_retry then advise("to try again now", "retry") end
+  if workflow.can_retry_from and not workflow.can_retry then
+    out("  to run it again from a step: dozor workflows retry %s --from STEP\n", text.quoted(path))
+  end
   local has_lost_child = workflow.children[1] and workflow.children[1].status == "lost"
   if has_lost_child or workflow_records.is_stuck(workflow) then advise("to give it up", "abort") end
 end

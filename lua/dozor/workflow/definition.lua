@@ -158,7 +158,22 @@ local function read_signal_form(definition, message)
   return read_signal(definition, name, message.value)
 end
 
+--- Returns `options[name]`, or nil unless `options` is a table with only that field.
+local function only_option(options, name)
+  if type(options) == "table" and next(options) == name and next(options, name) == nil then
+    return options[name]
+  end
+end
+
+local function read_retry(options)
+  local from = only_option(options, "from")
+  if M.is_name(from) then return { operation = "retry", name = from } end
+  return nil, refusal("invalid_input", "the argument of 'retry' must be { from = the name of a step }")
+end
+
 local function read_await(definition, field)
+  local after = only_option(field, "after")
+  if type(after) == "string" then return { operation = "await", after = after } end
   if not M.is_name(field) then
     return nil, refusal("invalid_input", "the argument of 'await' must be the name of a field of the state")
   end
@@ -171,6 +186,7 @@ end
 
 local function read_operation(definition, name, argument)
   if name == "start" then return read_start(definition, argument) end
+  if name == "retry" and argument ~= nil then return read_retry(argument) end
   if name == "await" and argument ~= nil then return read_await(definition, argument) end
   if definition.signals and definition.signals[name] then return read_signal(definition, name, argument) end
 

@@ -41,6 +41,8 @@ local INTERNAL = definitions.INTERNAL
 local RESUME_MS = 5000
 local MOVE_MS = 1000 -- a workflow that has not been moved after this long carries on
 local TURN_STEPS, TURN_BYTES = 100, 2 * 1024 * 1024 -- a longer series of steps that need no wait is split
+local RERUN_BYTES = 8 * 1024 * 1024 -- of the rows that `retry` copies to a new run, in one turn
+local LISTED_STEPS = 20
 local INTERRUPTED = "the process or its node has stopped during the attempt"
 
 --- The part of a workflow that is not saved. It is the metatable of the state.
@@ -405,6 +407,35 @@ local function continue_as_new(turn, input)
   machine.begin_next_run(turn, input, turn.definition.version, waiting)
   reply_to_callers(turn) -- the next run's state may lack an awaited field
   M.set_state(turn, replays.initial_state(turn.definition, input))
+end
+
+--- Begins a new run with the failed run's outcomes before the last step with this name. Returns its refusal.
+---@param turn dozor.workflow.Turn
+---@param old dozor.workflow.Journal of the failed run
+---@param name string
+---@return table? err
+function M.rerun(turn, old, name)
+  local rows, bytes = old:rows_before(name), 0
+  if not rows then
+    local names = util.sorted_keys(old.by_name)
+    local known = names[1] and table.concat(util.first(names, LISTED_STEPS), ", ") or "none"
+    local text = "the run has no step '%s'; it has %s%s"
+    return {
+      code = "invalid_input",
+      message = text:format(name, known, #names > LISTED_STEPS and ", ..." or ""),
+    }
+  end
+
+  for _, row in ipairs(rows) do
+    bytes = bytes + core.stored_size(core.pack(row))
+  end
+  if bytes > RERUN_BYTES then
+    local text = "the results before the step '%s' are more than 8 MiB; retry from an earlier step"
+    return { code = "too_large", message = text:format(name) }
+  end
+
+  set_journal(turn, journals.new())
+  machine.begin_rerun(turn, old, rows, name)
 end
 
 local function finish(turn, command)

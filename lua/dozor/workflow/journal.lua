@@ -2,6 +2,7 @@
 --- adds a row that has been read from the history and one that a turn has just appended.
 
 local history = require "dozor.durable.history"
+local util = require "dozor.runtime.util"
 
 local M = {}
 
@@ -76,6 +77,26 @@ end
 ---@param row dozor.workflow.Row
 function Journal:add(row)
   if add[row.type] then add[row.type](self, row) end
+end
+
+--- Returns the rows that a replay needs for the steps before the last one with this name, or nil if there is
+--- no such step. They are shallow copies, for another run.
+---@param name string
+---@return dozor.workflow.Row[]?
+function Journal:rows_before(name)
+  local indexes, rows = self.by_name[name] or {}, {}
+  if not indexes[1] then return nil end
+  local function add_copy(row) table.insert(rows, util.merge({ is_carried_over = true }, row)) end
+
+  for index = 1, indexes[#indexes] - 1 do
+    local step, items = self.steps[index], self.items_of[index] or {}
+    if step.signal then add_copy(self.signals[step.signal]) end
+    for _, item in ipairs(util.sorted_keys(items)) do
+      add_copy(items[item])
+    end
+    add_copy(step)
+  end
+  return rows
 end
 
 --- Returns the rows that the record counts for its run, or nil if the history lacks some of them. Waits for

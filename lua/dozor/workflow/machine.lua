@@ -25,7 +25,7 @@ M.HAS_ENDED = HAS_ENDED
 ---@field key? string the random beginning of every step's key
 ---@field input_digest? integer of the first run's input; if the record has none, `start` confirms any input
 ---@field trace? string the context of its steps
----@field number integer 1, and one more after each `continue_as_new`
+---@field number integer 1, and one more after each `continue_as_new` or `retry` from a step
 ---@field first_seq? integer of the run's first row in the history
 ---@field rows integer
 ---@field bytes integer of those rows
@@ -95,10 +95,13 @@ end
 --- Returns an error unless `retry` can repeat the last step of a failed workflow.
 ---@param last? dozor.workflow.Row
 local function last_step_error(last)
+  local advice = last and "; retry it from a step" or ""
   if not last or last.status ~= "failed" then
-    return already_finished "the workflow has ended, and its last step has not failed"
+    return already_finished("the workflow has ended, and its last step has not failed%s", advice)
   end
-  if steps.HAS_CHILDREN[last.kind] then return already_finished "the outcome of a child workflow is final" end
+  if steps.HAS_CHILDREN[last.kind] then
+    return already_finished("the outcome of a child workflow is final%s", advice)
+  end
 end
 
 local function failure_of(workflow)
@@ -219,6 +222,38 @@ function M.begin_next_run(decision, input, version, waiting)
     row.is_carried_over = true
     add_signal(decision, row)
   end
+end
+
+--- Continues a failed workflow in a new run, which gives the repeated steps new keys. A cancellation stays
+--- in effect, and is raised again if the step that has raised it is repeated.
+---@param decision dozor.workflow.Decision
+---@param old dozor.workflow.Journal of the failed run; its waiting signals may be changed
+---@param rows dozor.workflow.Row[] those that the new run keeps
+---@param name string of the first step that is repeated
+function M.begin_rerun(decision, old, rows, name)
+  local workflow, run, start = decision.workflow, decision.run, assert(old.start)
+  workflow.ended_at, workflow.error = nil, nil
+  run.failure, run.has_final_step, run.forget_at, run.keep_history_ms = nil, nil, nil, nil
+
+  if workflow.cancellation == "raised" then
+    workflow.cancellation = "requested"
+    for _, signal in ipairs(old.waiting) do
+      signal.follows_cancel = signal.follows_cancel or signal.sent_at > run.cancelled_at or nil
+    end
+  end
+
+  -- A second cancellation is meant for the run after `continue_as_new`, and not for this one.
+  local next_cancel = run.next_cancel
+  run.next_cancel = nil
+  M.begin_next_run(decision, start.input, start.version, old.waiting)
+  run.next_cancel = next_cancel
+
+  for _, row in ipairs(rows) do
+    append(decision, row)
+    if row.type == "step" then run.steps = run.steps + 1 end
+    if row.type == "step" and row.status == "cancelled" then workflow.cancellation = "raised" end
+  end
+  append(decision, { type = "retry", from = name })
 end
 
 --- Records that `run` cannot continue. The workflow keeps its place, and is replayed after a pause.

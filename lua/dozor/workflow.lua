@@ -171,7 +171,7 @@ local function change(definition, state, request, sent_at)
 end
 
 local function defer(state, request, from)
-  local caller = { from = from, operation = request.operation, field = request.name }
+  local caller = { from = from, operation = request.operation, field = request.name, after = request.after }
   if driver.try_reply(state, caller) then return process.NOREPLY end
 
   local runtime, waiting = getmetatable(state), {}

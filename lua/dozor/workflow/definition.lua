@@ -55,7 +55,8 @@ M.INTERNAL = true
 
 ---@class dozor.workflow.Request a message that has been checked
 ---@field operation string a built-in operation, or "signal"
----@field name? string of the signal, or of the field that `await` waits for
+---@field name? string of the signal, of the field that `await` waits for, or of the step for `retry`
+---@field after? string the revision whose end `await` waits for
 ---@field value? any the input, or the signal's value
 ---@field bytes? integer the size of `value`
 ---@field parent? string the path of the workflow that is starting this one
@@ -175,7 +176,8 @@ local function read_await(definition, field)
   local after = only_option(field, "after")
   if type(after) == "string" then return { operation = "await", after = after } end
   if not M.is_name(field) then
-    return nil, refusal("invalid_input", "the argument of 'await' must be the name of a field of the state")
+    local text = "the argument of 'await' must be the name of a field of the state, or { after = a revision }"
+    return nil, refusal("invalid_input", text)
   end
 
   if definition.fields and not definition.fields[field] then

@@ -60,7 +60,11 @@ local INTERRUPTED = "the process or its node has stopped during the attempt"
 ---@field moving_until number on the clock of `core.now`
 ---@field has_postponed? true a signal has not fitted
 
----@alias dozor.workflow.Caller { from: dozor.From, operation: "await"|"result", field: string? }
+---@class dozor.workflow.Caller waits in `await` or `result`
+---@field from dozor.From
+---@field operation "await"|"result"
+---@field field? string
+---@field after? string a revision
 
 ---@class dozor.workflow.Turn: dozor.workflow.Decision
 ---@field definition dozor.workflow.Definition
@@ -241,13 +245,29 @@ local function is_awaited(state, field)
   return state[field] or machine.HAS_ENDED[state.workflow.status]
 end
 
+--- `run` changes the state only between two steps, so these saved counts identify what a caller can see.
+---@param workflow dozor.workflow.Saved
+---@return string
+local function revision_of(workflow)
+  local run, failures = workflow.dozor_run, workflow.failures or 0
+  local next_task = run.step and run.step.next or 0
+  return table.concat({ workflow.began_at, run.number, run.rows, next_task, failures, workflow.status }, "-")
+end
+
 --- Replies to `await` or `result`, if the workflow has reached that point. Returns false otherwise.
 ---@param state table
 ---@param caller dozor.workflow.Caller
 ---@return boolean
 function M.try_reply(state, caller)
   local workflow, from = state.workflow, caller.from
-  if caller.operation == "await" then
+  if caller.after then
+    local revision = revision_of(workflow)
+    if revision == caller.after and not machine.HAS_ENDED[workflow.status] then return false end
+
+    local view = M.view_of(state)
+    view.workflow.revision = revision
+    process.reply(from, view)
+  elseif caller.operation == "await" then
     if not is_awaited(state, caller.field) then return false end
     process.reply(from, M.view_of(state))
   elseif workflow.status == "done" then

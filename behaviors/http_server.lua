@@ -8,7 +8,7 @@
 ---   tls = { cert = "fullchain.pem",    experimental: serves only TLS, and adds `tls` to the extra argument;
 ---           key = "privkey.pem" },     with client_ca = "devices.pem", each client needs a certificate;
 ---                                      sni = { { cert =, key = }, ... } lists certificates for other names
----   max_message_bytes = 2^20,          the maximum size of a request's body
+---   max_message_bytes = 2^20,          the maximum size of a request's body, except for a route's `upload`
 ---   idle_timeout_ms = 60000,           the maximum time between requests, and the time to wait for a
 ---                                      response after the client has closed its side
 ---   trust_trace_context = false,       whether a request's sampling flag and tracestate count; set it if

@@ -155,7 +155,9 @@
     /* The `program` behaviour has stopped its program, which used more than `max_memory_mb`. */             \
     X(ERR_MEMORYLIMIT, -72, "memory_limit_exceeded", "the external program has exceeded its memory limit") \
     /* An update has stopped, because a child's last save has failed or has not run. `path` names it. */     \
-    X(ERR_SAVEMISSED, -73, "save_missed", "a child has lost its unsaved state")
+    X(ERR_SAVEMISSED, -73, "save_missed", "a child has lost its unsaved state")                              \
+    /* The disk has no room for an upload. The HTTP status is 507. */                                        \
+    X(ERR_NOSPACE, -74, "no_space", "the disk has too little free space")
 /* clang-format on */
 
 enum err {

@@ -154,6 +154,7 @@ typedef enum dz_error {
     DZ_ERROR_LIVENESS_PROBE_FAILED = -71,      /* the external program has failed its liveness probe */
     DZ_ERROR_MEMORY_LIMIT_EXCEEDED = -72,      /* the external program has exceeded its memory limit */
     DZ_ERROR_SAVE_MISSED = -73,                /* a child has lost its unsaved state */
+    DZ_ERROR_NO_SPACE = -74,                   /* the disk has too little free space */
 } dz_error;
 
 /* Returns the name of a result code, such as "noproc", as a static string. The name is "ok" for 0, and

@@ -108,6 +108,7 @@ enum request {
     /* A request to a connection: { dry_run= } -> false if the connection keeps its handler; see
      * serve/connection.h. */
     REQ_REPLACE_HANDLER = 92,
+    REQ_READ_BODY = 93, /* to a connection: { refuse= } -> a piece of an upload; see serve/upload.h */
 
     /* Messages between components of the core. */
     REQ_TICK = 96,    /* NOTICE sent by delay_notice; `ref` identifies the timer */

@@ -3,6 +3,7 @@
  *     connection.c      the process: its turns, its timer, draining, and its start and end
  *     input.h           from the socket to requests
  *     pipeline.h        requests in progress, and their replies in order
+ *     upload.h          bodies that the handler reads piece by piece
  *     pushes.h          casts and calls to the connection
  *     output.h          from `out` to the socket
  *     handler.h         the process that handles the requests
@@ -16,6 +17,7 @@
 #include <sys/ioctl.h>
 #include "proc/process.h"
 #include "sched/sched.h"
+#include "serve/http.h"
 #include "serve/options.h"
 #include "serve/sendq.h"
 #include "serve/stream.h"
@@ -73,8 +75,9 @@ struct connection {
     size_t unread;         /* bytes that the client had not read at the last check */
     struct pushes *pushes; /* NULL until a cast or call has to wait */
     struct timings *timings;
-    size_t input;    /* this connection's share of options->input */
-    size_t buffered; /* the part of `input` that has not become a request yet */
+    struct msg *body_read; /* a REQ_READ_BODY that waits for the client, or NULL */
+    size_t input;          /* this connection's share of options->input */
+    size_t buffered;       /* the part of `input` that has not become a request yet */
     struct unanswered unanswered;
     struct timer timer;
     uint64_t active_ns; /* time of the last message or reply, or of an incomplete message's first byte */
@@ -120,10 +123,23 @@ static inline bool has_partial_record(const struct connection *c)
 }
 
 /* True if a message has begun to arrive, and has not been passed to the handler. The complete frames of a
- * WebSocket message are no longer in `in`, and an incomplete TLS record is not there yet. */
+ * WebSocket message are no longer in `in`, and an incomplete TLS record is not there yet. The piece of an
+ * upload that the handler is waiting for counts as such a message. */
 static inline bool has_partial_message(const struct connection *c)
 {
-    return c->in.len > 0 || stream_has_fragments(&c->stream) || has_partial_record(c);
+    return c->in.len > 0 || stream_has_fragments(&c->stream) || has_partial_record(c) || c->body_read;
+}
+
+/* True from the moment at which an upload's head is passed to the handler, until its response. */
+static inline bool has_upload(const struct connection *c)
+{
+    return c->stream.http && http_upload_state(c->stream.http) != UPLOAD_NONE;
+}
+
+/* True while a request is held back until the handler has started; see HTTP_IS_STARTING. */
+static inline bool awaits_handler(const struct connection *c)
+{
+    return c->stream.http && http_awaits_handler(c->stream.http);
 }
 
 static inline bool is_handshaking(const struct connection *c)

@@ -105,7 +105,7 @@ void handler_start(struct thread *t, struct connection *c)
     bool is_first = c->replacement == REPLACEMENT_NONE;
     c->replacement = REPLACEMENT_NONE;
     c->handler_has_started = false;
-    c->stream.skips_json = false;
+    c->stream.handler = HTTP_IS_STARTING;
 
     int err = is_first ? work_inherit(t, &c->proc, c->proc.parent) : OK;
     err = err ? err : spawn_handler(t, c);

@@ -5,6 +5,7 @@
 #include <string.h>
 #include "base/ascii.h"
 #include "base/alloc.h"
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/trace.h"
 #include "serve/origin.h"
@@ -16,6 +17,8 @@
 #define HEAD_BYTES 16384u /* limit for the request line and the headers together */
 #define FIELDS     100u
 #define KEY_TEXT   24u /* 16 bytes in base64 */
+
+static const char go_on[] = "HTTP/1.1 100 Continue\r\n\r\n";
 
 /* A range of the request's bytes. Offsets are used because the buffer may move between reads. */
 struct span {
@@ -36,10 +39,13 @@ struct http {
     size_t head_len; /* 0 until the empty line after the headers */
     uint64_t content_length;
     struct span target, body;
-    struct buf chunks; /* the body, if it came in chunks */
+    struct buf chunks; /* the body, if it came in chunks or is an upload */
     const char *wrong; /* the reason for refusing the request, or NULL */
     int status;        /* the HTTP status of that refusal */
     bool after_cr, in_name, has_head, is_chunked, complete, keeps_alive, sent_continue, skips_json;
+    bool is_large; /* the body exceeds max_message_bytes */
+    bool awaits_handler;
+    bool is_upload; /* the head has been passed on, and the body goes to `chunks` */
     uint32_t count;
     struct field fields[FIELDS];
 };
@@ -157,7 +163,7 @@ static int on_body(llhttp_t *p, const char *at, size_t len)
         return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request does not end with CRLF");
 
     h->checked = from + len;
-    if (!h->is_chunked)
+    if (!h->is_chunked && !h->is_upload)
         return extend(h, &h->body, at, len);
     return buf_append(&h->chunks, at, len) ? refuse(h, HTTP_STATUS_SERVICE_UNAVAILABLE, "out of memory") : 0;
 }
@@ -273,7 +279,7 @@ static void check_head(struct http *h, const struct serve_options *o)
     else if (h->parser.method == HTTP_CONNECT) /* the bytes after a CONNECT are not HTTP */
         refuse(h, HTTP_STATUS_NOT_IMPLEMENTED, "the CONNECT method is not supported");
     else if (h->content_length > o->max_message_bytes)
-        refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the request body exceeds max_message_bytes");
+        h->is_large = true;
 }
 
 /* --- the message --- */
@@ -490,12 +496,14 @@ static void build_message(struct build *b, const struct http *h, struct parsed *
 {
     bool chunked = h->is_chunked;
     const char *body = chunked ? (const char *)h->chunks.data : text_of(h, h->body);
-    size_t len = chunked ? h->chunks.len : h->body.len, at, begin = b->buf->len;
+    size_t len = h->is_upload ? 0 : chunked ? h->chunks.len : h->body.len, at, begin = b->buf->len;
     const char *why;
     bool json = len > 0 && !h->skips_json && is_json(h);
 
     struct target target = split_target(text_of(h, h->target), h->target.len);
-    build_map(b, 5u + json + target.is_escaped);
+    build_map(b, 5u + json + target.is_escaped + h->is_upload);
+    if (h->is_upload)
+        build_kbool(b, "has_unread_body", true);
     build_kstring(b, "method", llhttp_method_name(h->parser.method));
     build_target(b, &target);
     build_headers(b, h);
@@ -588,7 +596,7 @@ static void parse(struct http *h, const struct serve_options *o, const uint8_t *
 
     /* The raw size is limited too, because chunk headers can be much larger than the chunks' data. */
     if (h->chunks.len > o->max_message_bytes || h->parsed > HEAD_BYTES + 2 * o->max_message_bytes)
-        refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, "the request body exceeds max_message_bytes");
+        h->is_large = true;
 }
 
 /* True if the line's comma-separated list contains the word. */
@@ -679,7 +687,7 @@ static void finish(struct http *h, struct build *value, struct parsed *out, stru
     out->parent = find_parent(h);
 
     build_message(value, h, out);
-    *upgrade = out->is_reply || !h->parser.upgrade ? NULL : find_upgrade(h);
+    *upgrade = out->is_reply || h->is_upload || !h->parser.upgrade ? NULL : find_upgrade(h);
     out->flags |= *upgrade ? PARSED_UPGRADE : 0u;
 }
 
@@ -696,24 +704,125 @@ static bool save_state(struct http **request, const struct http *h)
     return true;
 }
 
-bool http_read(struct http **request, const struct serve_options *o, bool skips_json, const uint8_t *data,
+/* An HTTP/1.0 client would take the interim response for the final one (RFC 9110, 10.1.1). */
+static bool expects_continue(const struct http *h)
+{
+    return h->has_head && !h->sent_continue && h->parser.http_minor > 0 &&
+           has_value(h, "expect", "100-continue");
+}
+
+/* Saves a request until its handler has started. Returns false if out of memory. */
+static bool hold_back(struct http **request, struct http *h, struct parsed *out)
+{
+    h->awaits_handler = true;
+    if (!save_state(request, h))
+        return false;
+
+    trace_unref(out->parent);
+    *out = (struct parsed){0};
+    return true;
+}
+
+bool http_awaits_handler(const struct http *h)
+{
+    return h->awaits_handler;
+}
+
+/* --- uploads --- */
+
+/* The caller discards the parsed bytes of an upload, so the next offsets count from their end. */
+static void forget_parsed(struct http *h)
+{
+    h->line_at = h->line_at == h->parsed ? 0 : SIZE_MAX;
+    h->parsed = h->checked = 0;
+}
+
+/* Builds the message for an upload's head, and keeps the part of the body that has arrived. Returns false if
+ * out of memory. */
+static bool begin_upload(struct http **request, struct http *h, struct build *value, struct parsed *out,
+                         struct websocket **upgrade)
+{
+    if (!h->is_chunked && buf_append(&h->chunks, text_of(h, h->body), h->body.len))
+        return false;
+    if (!save_state(request, h))
+        return false;
+
+    h = *request;
+    h->is_upload = true;
+    h->sent_continue = h->chunks.len > 0 || !expects_continue(h);
+    finish(h, value, out, upgrade);
+    forget_parsed(h);
+    return true;
+}
+
+enum http_upload http_upload_state(const struct http *h)
+{
+    if (!h->is_upload)
+        return UPLOAD_NONE;
+    return h->wrong ? UPLOAD_MALFORMED : h->complete ? UPLOAD_COMPLETE : UPLOAD_ARRIVING;
+}
+
+size_t http_upload_feed(struct http *h, const uint8_t *data, size_t len)
+{
+    ASSERT(http_upload_state(h) == UPLOAD_ARRIVING);
+    h->data = data;
+    h->parser.data = h;
+    llhttp_errno_t failure = llhttp_execute(&h->parser, (const char *)data, len);
+
+    size_t used = h->complete ? (size_t)((const uint8_t *)llhttp_get_error_pos(&h->parser) - data) : len;
+    if ((failure != HPE_OK && !h->complete) || check_lines(h, used) || (h->complete && h->after_cr))
+        refuse(h, HTTP_STATUS_BAD_REQUEST, "the request body is malformed");
+
+    h->parsed = used;
+    forget_parsed(h);
+    return used;
+}
+
+struct buf *http_upload_bytes(struct http *h)
+{
+    return &h->chunks;
+}
+
+const char *http_take_continue(struct http *h)
+{
+    bool is_due = !h->sent_continue;
+    h->sent_continue = true;
+    return is_due ? go_on : NULL;
+}
+
+/* --- requests --- */
+
+bool http_read(struct http **request, const struct serve_options *o, unsigned handler, const uint8_t *data,
                size_t len, struct build *value, struct parsed *out, struct websocket **upgrade)
 {
-    static const char go_on[] = "HTTP/1.1 100 Continue\r\n\r\n";
     /* The state stays on the stack unless the request needs more than one read. */
     struct http fresh, *h = *request ? *request : &fresh;
-    if (h != &fresh && h->parsed == len)
+    if (h != &fresh && h->parsed == len && !h->awaits_handler)
         return false; /* no new bytes have arrived */
 
     if (h == &fresh)
         init(h);
-    h->skips_json = skips_json;
-    parse(h, o, data, len);
+    h->skips_json = handler & HTTP_DECODES_JSON;
+    if (h->awaits_handler)
+        h->data = data;
+    else
+        parse(h, o, data, len);
+    h->awaits_handler = false;
+
+    if (h->is_large && !h->wrong) {
+        if (handler & HTTP_TAKES_UPLOADS && begin_upload(request, h, value, out, upgrade))
+            return true;
+        if (handler & HTTP_IS_STARTING && hold_back(request, h, out))
+            return false;
+
+        if (handler & (HTTP_TAKES_UPLOADS | HTTP_IS_STARTING))
+            refuse(h, HTTP_STATUS_SERVICE_UNAVAILABLE, "out of memory");
+        else
+            refuse(h, HTTP_STATUS_PAYLOAD_TOO_LARGE, HTTP_BODY_TOO_LARGE);
+    }
 
     if (!h->wrong && !h->complete) {
-        /* An HTTP/1.0 client would take the interim response for the final one (RFC 9110, 10.1.1). */
-        bool waits = h->has_head && h->parsed == len && !h->sent_continue && h->parser.http_minor > 0 &&
-                     has_value(h, "expect", "100-continue");
+        bool waits = h->parsed == len && expects_continue(h);
         h->sent_continue |= waits;
         out->interim = waits ? go_on : NULL;
         out->interim_len = sizeof go_on - 1;
@@ -731,6 +840,9 @@ bool http_read(struct http **request, const struct serve_options *o, bool skips_
         build_refusal(value, h->status, h->wrong, out);
     } else {
         finish(h, value, out, upgrade);
+        /* Invalid JSON is a valid file for an upload route. */
+        if (handler & HTTP_IS_STARTING && out->is_reply && hold_back(request, h, out))
+            return false;
     }
 
     if (h == &fresh)

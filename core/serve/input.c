@@ -10,6 +10,7 @@
 #include "serve/output.h"
 #include "serve/pipeline.h"
 #include "serve/timeouts.h"
+#include "serve/upload.h"
 
 #define SMALL_INPUT 16384u /* input that a connection may always buffer, regardless of the total */
 
@@ -43,7 +44,7 @@ static size_t parse_message(struct connection *c, const uint8_t *data, size_t le
 
     if (whole && is_draining(c))
         c->owed -= parsed.used < c->owed ? parsed.used : c->owed;
-    if (whole && (parsed.flags & PARSED_LAST || owes_nothing(c)))
+    if (whole && !has_upload(c) && (parsed.flags & PARSED_LAST || owes_nothing(c)))
         enter_phase(c, PHASE_REPLYING);
     return whole ? parsed.used : 0;
 }
@@ -53,20 +54,26 @@ static bool may_call(const struct connection *c)
     return c->phase == PHASE_OPEN && c->call_count - c->reply_count < c->options->max_pending;
 }
 
-/* A router decodes a JSON body only after it has found a route, so other requests cost it nothing. */
-static bool handler_decodes_json(const struct connection *c)
+/* Returns a set of enum http_handler. A router decodes a JSON body only after it has found a route, so other
+ * requests cost it nothing. */
+static uint8_t describe_handler(const struct connection *c)
 {
     const struct slot *slot = rt_slot(thread_of(c)->rt, c->handler);
     /* acquire: pairs with the release in table_reserve. */
     bool is_here = slot && atomic_load_explicit(&slot->thread, memory_order_acquire) == thread_of(c)->index;
     const struct proc *p = is_here ? slot->proc : NULL;
-    return p && p->kind->decodes_json && p->kind->decodes_json(p);
+    if (p && p->kind->decodes_json && p->kind->decodes_json(p))
+        return HTTP_DECODES_JSON | (p->kind->takes_uploads(p) ? HTTP_TAKES_UPLOADS : 0);
+    return c->handler_has_started || pid_is_none(c->handler) ? 0 : HTTP_IS_STARTING;
 }
 
 /* Passes complete messages to the handler while there is room. Returns the bytes used. */
 static size_t parse_messages(struct connection *c, const uint8_t *data, size_t len)
 {
     size_t at = 0, used = 1;
+    if (has_upload(c)) /* also while the handler is to be replaced, which waits for the response */
+        return upload_feed(c, data, len);
+
     if (c->replacement == REPLACEMENT_READY && may_call(c) && !(c->proc.flags & PROC_EXITING))
         handler_start(thread_of(c), c);
     if (c->replacement != REPLACEMENT_NONE)
@@ -75,12 +82,14 @@ static size_t parse_messages(struct connection *c, const uint8_t *data, size_t l
     uint64_t calls_before = c->call_count;
     struct buf room;
     buf_init(&room);
-    if (c->options->framing == FRAMING_HTTP && !c->stream.skips_json)
-        c->stream.skips_json = handler_decodes_json(c);
-    while (at < len && used > 0 && may_call(c)) {
+    if (c->options->framing == FRAMING_HTTP && !(c->stream.handler & HTTP_DECODES_JSON))
+        c->stream.handler = describe_handler(c);
+    while (at < len && used > 0 && may_call(c) && !has_upload(c)) {
         used = parse_message(c, data + at, len - at, &room);
         at += used;
     }
+    if (at < len && has_upload(c))
+        at += upload_feed(c, data + at, len - at);
     buf_fini(&room);
 
     /* The timeout of a WebSocket message keeps running through its fragments, and through the pings and pongs
@@ -135,7 +144,8 @@ static void refuse_input(struct connection *c)
     connection_log_limit(
         c, TOPIC_INPUT_TOTAL,
         "the incomplete and unanswered messages of all connections exceed max_input_total_bytes");
-    pipeline_call(c, NULL, &parsed);
+    if (!has_upload(c)) /* an upload's handler gets the error, and responds */
+        pipeline_call(c, NULL, &parsed);
     enter_phase(c, PHASE_REPLYING);
 }
 
@@ -322,8 +332,9 @@ void input_update_reading(struct connection *c)
 
     bool thrown_away = c->phase != PHASE_OPEN && c->phase != PHASE_CUT;
     bool input_waits = c->is_paused || waits_for_handshake(c) || stream_waits(&c->stream) ||
-                       (c->replacement != REPLACEMENT_NONE && c->in.len > 0);
-    bool wanted = !c->received_eof && (thrown_away || (may_call(c) && !c->sending && !input_waits));
+                       awaits_handler(c) || (c->replacement != REPLACEMENT_NONE && c->in.len > 0);
+    bool takes_input = has_upload(c) ? upload_wants_input(c) : may_call(c) && !c->sending && !input_waits;
+    bool wanted = !c->received_eof && (thrown_away || takes_input);
     if (wanted == c->reading || !has_socket(c))
         return;
 

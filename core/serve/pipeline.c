@@ -11,6 +11,7 @@
 #include "serve/output.h"
 #include "serve/pushes.h"
 #include "serve/timeouts.h"
+#include "serve/upload.h"
 
 #define KEEPALIVE_S 60u
 #define REPLY_BYTES 512u /* initial size of the output buffer */
@@ -156,6 +157,8 @@ static void write_reply(struct connection *c, struct msg *m)
         unsigned flags = (unsigned)m->ref & PARSED_FLAGS;
         if (is_draining(c) && c->phase == PHASE_REPLYING && !has_pending_calls(c) &&
             stream_can_announce_close(&c->stream, c->options))
+            flags |= PARSED_LAST;
+        if (has_upload(c) && !has_pending_calls(c) && !upload_finish(c))
             flags |= PARSED_LAST;
 
         int err = c->out.cap ? 0 : buf_reserve(&c->out, REPLY_BYTES);

@@ -121,7 +121,7 @@ bool stream_read(struct stream *f, const struct serve_options *o, const uint8_t 
     case FRAMING_HTTP:
         if (f->websocket) /* nothing is read until the upgrade is accepted or refused */
             return f->websocket->open && websocket_read(f->websocket, o, data, len, value, out);
-        return http_read(&f->http, o, f->skips_json, data, len, value, out, &f->websocket);
+        return http_read(&f->http, o, f->handler, data, len, value, out, &f->websocket);
     default:
         build_string(value, (const char *)data, len);
         out->used = len;
@@ -311,6 +311,9 @@ size_t stream_buffered(const struct stream *s)
 
 void stream_drop_input(struct stream *s)
 {
+    if (s->http && http_upload_state(s->http) != UPLOAD_NONE) /* its request has been accepted */
+        return;
+
     http_free(s->http);
     s->http = NULL;
     if (s->websocket)

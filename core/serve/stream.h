@@ -24,7 +24,7 @@ struct stream {
     struct http *http;           /* the request being parsed, or NULL */
     struct websocket *websocket; /* NULL until the client requests an upgrade */
     struct body body;            /* the body of a streamed response */
-    bool skips_json;             /* the handler decodes the JSON bodies of HTTP requests itself */
+    uint8_t handler;             /* a set of enum http_handler */
 };
 
 /* Parses the message at the start of `data` and adds the parsed value to `value`. Returns false if more bytes
@@ -55,7 +55,8 @@ bool stream_ping(struct stream *s, struct buf *out);
 int stream_end(struct stream *s, enum stream_ending why, struct buf *out);
 /* Returns the number of bytes that the stream has copied from a partially received message. */
 size_t stream_buffered(const struct stream *s);
-/* Discards the partially received message. Afterwards the stream can only be written to. */
+/* Discards the partially received message, unless it is an upload. Afterwards the stream can only be written
+ * to. */
 void stream_drop_input(struct stream *s);
 void stream_fini(struct stream *f);
 

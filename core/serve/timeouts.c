@@ -18,8 +18,10 @@ uint64_t timeouts_due_ns(const struct connection *c)
         ms = o->write_timeout_ms;
     else if (sends_heartbeats(c))
         ms = o->idle_timeout_ms < HEARTBEAT_MS ? o->idle_timeout_ms : HEARTBEAT_MS;
-    else if (is_streaming(c))
+    else if (is_streaming(c) || awaits_handler(c))
         ms = TIME_FOREVER;
+    else if (c->body_read)
+        ms = o->message_timeout_ms;
     else if (has_pending_calls(c)) /* after EOF, the client may still be waiting or may be gone */
         ms = c->received_eof ? o->idle_timeout_ms : TIME_FOREVER;
     else if (has_partial_message(c))

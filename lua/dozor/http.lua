@@ -213,7 +213,34 @@ local function admit_upgrade(request)
   if not protocols.is_upgrade(request) then return 426, "Upgrade Required\n" end
 end
 
-local ROUTE_FIELDS = { "handler", "body", "keep_nulls", "protocols", "origins" }
+--- True if Content-Encoding lists a coding other than identity, as for `is_encoded` in core/serve/http.c.
+local function is_encoded(headers)
+  for coding in (headers["content-encoding"] or ""):lower():gmatch "[^, \t]+" do
+    if coding ~= "identity" then return true end
+  end
+  return false
+end
+
+--- Refuses a compressed form, whose parts could be split wrongly. Any other body is stored as it was sent.
+local function admit_upload(request)
+  local headers = request.headers
+  if is_encoded(headers) and (headers["content-type"] or ""):lower():find "^multipart/form%-data" then
+    return 415, "the server decodes no Content-Encoding of a form\n"
+  end
+end
+
+local function add_upload(argument, route, settings)
+  for _, field in ipairs { "body", "keep_nulls", "protocols" } do
+    if route[field] ~= nil then check.fail(argument .. "." .. field, "nil beside `upload`", route[field]) end
+  end
+
+  settings.uploads = require "dozor.http.upload"
+  if settings.statuses.no_space == nil then settings.statuses.no_space = 507 end
+  route.admit, route.decode = admit_upload, nil
+  route.handler = settings.uploads.receiving(argument .. ".upload", route.upload, route.handler)
+end
+
+local ROUTE_FIELDS = { "handler", "body", "keep_nulls", "protocols", "origins", "upload" }
 
 --- Returns a route without its path: the `handler`, and how to `decode` and `validate` its body.
 local function read_definition(pattern, definition, settings)
@@ -231,6 +258,7 @@ local function read_definition(pattern, definition, settings)
   route.decode = http_json.decoder(argument .. ".keep_nulls", route.keep_nulls)
   if route.body ~= nil then route.validate = body_validator(route.body, argument .. ".body") end
   route.origins = origins.read(argument .. ".origins", route.origins)
+  if route.upload ~= nil then add_upload(argument, route, settings) end
 
   if route.protocols ~= nil then
     protocols.check(argument .. ".protocols", route.protocols)
@@ -268,7 +296,13 @@ local function add(root, route, definition, settings)
 
   entry.names = names
   node.methods[method] = entry
-  return { pattern = route, body = entry.body, protocols = entry.protocols, exposed = entry.exposed }
+  return {
+    pattern = route,
+    body = entry.body,
+    protocols = entry.protocols,
+    exposed = entry.exposed,
+    upload = entry.upload ~= nil,
+  }
 end
 
 --- Returns the tree node's route for the method. If there is none, adds its other methods to `found.allowed`.
@@ -319,14 +353,6 @@ local function no_route(allowed)
   return M.response { status = 405, headers = headers, body = "Method Not Allowed" }
 end
 
---- True if Content-Encoding lists a coding other than identity, as for `is_encoded` in core/serve/http.c.
-local function is_encoded(headers)
-  for coding in (headers["content-encoding"] or ""):lower():gmatch "[^, \t]+" do
-    if coding ~= "identity" then return true end
-  end
-  return false
-end
-
 --- Sets `request.json` if the body is JSON, unless the server has already decoded it as the route needs it.
 --- Raises `invalid_input` for invalid JSON, or returns a response with status 415 if it may be compressed.
 local function decode_body(route, request)
@@ -366,7 +392,7 @@ local function run(route, before, request, state, from)
     if status then return M.response { status = status, body = body } end
   end
 
-  local refusal = decode_body(route, request)
+  local refusal = route.decode and decode_body(route, request)
   if refusal then return refusal end
 
   if route.validate then route.validate(request.json) end
@@ -404,6 +430,10 @@ function M.routes(routes)
     if not IS_SETTING[route] then summaries[#summaries + 1] = add(root, route, definition, settings) end
   end
 
+  local uploads = settings.uploads -- the module, if a route has `upload`
+  local summary =
+    { routes = summaries, statuses = statuses, on_wrapped = uploads and uploads.warn_of_wrapper }
+
   local function router(request, state, from)
     -- After a WebSocket upgrade, the connection's messages arrive as calls too.
     if type(request) == "string" or request[KIND] then
@@ -416,6 +446,13 @@ function M.routes(routes)
     -- Ignore `raw_path` if a wrapper around the router has changed `path`.
     local is_raw = request.raw_path and unescaped(request.raw_path) == request.path
     local route = find(root, request.method, is_raw and request.raw_path or request.path, 1, found, is_raw)
+    if uploads then
+      if from and not summary.is_bound then uploads.warn_of_wrapper() end
+      if request.has_unread_body and not (route and route.upload) then
+        uploads.note_refusal(from)
+        return M.response { status = 413, body = "the request body exceeds max_message_bytes\n" }
+      end
+    end
     if not route then return no_route(found.allowed) end
 
     name_route(route.pattern)
@@ -432,7 +469,7 @@ function M.routes(routes)
     return finish(statuses, request, caller, xpcall(run, with_traceback, route, before, request, state, from))
   end
 
-  http_json.routers[router] = { routes = summaries, statuses = statuses }
+  http_json.routers[router] = summary
   return router
 end
 

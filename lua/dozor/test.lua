@@ -285,7 +285,7 @@ end
 
 -- ------------------------------------------------------------------------------------------------- routes --
 
-local REQUEST_OPTIONS = { "headers", "body", "json", "args", "timeout_ms", "keep_nulls" }
+local REQUEST_OPTIONS = { "headers", "body", "json", "form", "files", "args", "timeout_ms", "keep_nulls" }
 
 local function json_of(headers, body, decode)
   local content_type = headers["content-type"]
@@ -307,6 +307,11 @@ local function write_request(line, options)
   if options.json ~= nil then
     headers["content-type"] = headers["content-type"] or "application/json"
     body = json.encode(options.json)
+  end
+  if options.form ~= nil or options.files ~= nil then
+    if body ~= "" then check.fail("options", "either a form and files, or a body, or json", options) end
+    body, headers["content-type"] =
+      require("dozor.http.test_form").encode(options.form or {}, options.files or {})
   end
   headers.host = headers.host or "127.0.0.1"
   headers["content-length"] = body ~= "" and #body or nil

@@ -1,7 +1,8 @@
-# The dashboard, the page of examples/tickets, and a server with TLS, in Chromium. These tests are skipped if it is not installed.
+# The dashboard, the page of examples/tickets, a server with TLS, and a form with files, in Chromium. These tests are skipped if it is not installed.
 dz_test(browser/dashboard COMMAND ${dozor} run --log-level warn ${CMAKE_CURRENT_LIST_DIR}/dashboard.lua)
 dz_test(browser/work COMMAND ${dozor} run --store memory --log-level off ${CMAKE_CURRENT_LIST_DIR}/work.lua)
 dz_test(browser/tree COMMAND ${dozor} run --store memory --log-level off ${CMAKE_CURRENT_LIST_DIR}/tree.lua)
 dz_test(browser/tickets ENVIRONMENT no_proxy=*
   COMMAND ${dozor} run --log-level warn ${CMAKE_CURRENT_LIST_DIR}/tickets.lua)
 dz_test(browser/tls COMMAND ${dozor} run --store memory --log-level warn ${CMAKE_CURRENT_LIST_DIR}/tls.lua)
+dz_test(browser/upload COMMAND ${dozor} run --store memory --log-level warn ${CMAKE_CURRENT_LIST_DIR}/upload.lua)

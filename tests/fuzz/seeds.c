@@ -426,6 +426,16 @@ int main(int argc, char **argv)
     seed_text("serve", "4\x60POST / HTTP/1.1\r\nHost: here\r\nTransfer-Encoding: chunked\r\nContent-Type: "
                        "application/json\r\n\r\n"
                        "2\r\n[1\r\n1;x\r\n]\r\n0\r\nT: r\r\n\r\nGET / HTTP/1.0\r\n\r\n");
+    seed_text("serve", "u\x50PUT / HTTP/1.1\r\nHost: here\r\nTransfer-Encoding: chunked\r\n\r\n"
+                       "9\r\n123456789\r\n2;x\r\nab\r\n0\r\nT: r\r\n\r\nGET / HTTP/1.0\r\n\r\n");
+    seed_text("serve", "u\x3cPUT / HTTP/1.1\r\nHost: here\r\nContent-Length: 12\r\n\r\n123456789abc");
+    seed_text("multipart",
+              "\3multipart/form-data; boundary=\"b\"\n--b\r\nContent-Disposition: form-data; name=t\r\n"
+              "\r\ntext\r\n--b \r\nContent-Disposition: form-data; name=\"f\"; filename=\"a;%22\\\"\"\r\n"
+              "Content-Type: a/b\r\n\r\n\r\n--\r\r\n-\r\n--b--\r\n");
+    seed_text("multipart",
+              "\1multipart/form-data;boundary=-\nbefore\r\n---\r\ncontent-disposition:x;name=f;"
+              "filename*=UTF-8''%c4%8d\r\nContent-Transfer-Encoding: 8bit\r\n\r\n\r\n-----after");
     seed("tls", "\5\1\x60\2\xff\3\4\7\7\2\1\5\7\6", 14); /* TLS 1.3: data, key updates and both ends' close */
     seed("tls", "\6\1\1\4\7\2\x80\0\0\3abc", 13); /* TLS 1.2: a renegotiation, and bytes that are no record */
     seed("tls", "\3\7\7\0\0\6\x14\3\3\0\1\1\7", 13);     /* a record in the middle of the handshake */

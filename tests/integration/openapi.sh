@@ -26,6 +26,7 @@ return { init = function() end, handle_call = http.routes {
   ["GET /items/:id"] = print,
   ["PUT /items/:name"] = { body = { type = "string" }, handler = print },
   ["GET /files/*"] = print,
+  ["PUT /files/*"] = { upload = { folder = "files" }, handler = print },
   ["PURGE /items"] = print,
 } }
 END
@@ -54,6 +55,9 @@ equal({ add.parameters[1].name, add.responses["401"].description }, { "Idempoten
 equal(item.parameters, { { name = "id", ["in"] = "path", required = true, schema = { type = "string" } } })
 equal(item.put.requestBody.content["application/json"].schema, { type = "string" })
 equal({ item.get.responses["410"].description, item.get.responses["504"] }, { "gone" })
+local upload = paths["/files/{rest}"].put
+equal(upload.requestBody.content["application/octet-stream"].schema, { type = "string", format = "binary" })
+equal({ upload.requestBody.content["multipart/form-data"].schema.type, upload.responses["507"].description }, { "object", "no_space" })
 END
   run 0 "$dozor" run check.lua
 }

@@ -49,8 +49,9 @@ static int behavior_find(lua_State *L)
     return 3;
 }
 
-/* behavior_bind(name or nil, number, table, takes_from, local, counts_args, as_unit, routes, revision):
- * caches the table's callbacks for later spawns by that name or reference number. See struct handlers for the flags. */
+/* behavior_bind(name or nil, number, table, takes_from, local, counts_args, as_unit, routes, revision,
+ * uploads): caches the table's callbacks for later spawns by that name or reference number. See struct handlers
+ * for the flags. */
 static int behavior_bind(lua_State *L)
 {
     size_t len = 0;
@@ -58,6 +59,7 @@ static int behavior_bind(lua_State *L)
     bool takes_from = lua_toboolean(L, 4), local = lua_toboolean(L, 5), counts_args = lua_toboolean(L, 6);
     uint32_t number = (uint32_t)lua_tonumber(L, 2) | (as_unit ? HANDLERS_UNIT_NUMBER : 0);
     uint32_t revision = (uint32_t)lua_tonumber(L, 9);
+    bool uploads = lua_toboolean(L, 10);
     luaL_checktype(L, 3, LUA_TTABLE);
     lua_settop(L, 3);
 
@@ -70,6 +72,7 @@ static int behavior_bind(lua_State *L)
     struct handlers *h = handlers_bind(L, vm_state(L), name, len, number);
     h->takes_from = takes_from;
     h->routes = routes;
+    h->uploads = uploads;
     h->revision = revision;
     h->local = local;
     h->counts_args = counts_args;

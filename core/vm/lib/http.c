@@ -25,7 +25,8 @@ static struct buf *parse(lua_State *L, struct parsed *parsed, struct websocket *
     struct build b;
 
     build_init(&b, encode_scratch(vm_state(L)));
-    bool is_whole = http_read(&unfinished, &options, lua_toboolean(L, 2), bytes, len, &b, parsed, upgrade);
+    unsigned handler = lua_toboolean(L, 2) ? HTTP_DECODES_JSON : 0;
+    bool is_whole = http_read(&unfinished, &options, handler, bytes, len, &b, parsed, upgrade);
     http_free(unfinished);
 
     int err = is_whole ? build_done(&b) : ERR_ARGUMENT;

@@ -702,6 +702,7 @@ static const struct {
     REQUEST(KEEP_SOCKET, "request"),
     REQUEST(HAND_OVER, "request"),
     REQUEST(REPLACE_HANDLER, "request"),
+    REQUEST(READ_BODY, "request"),
     REQUEST(CLUSTER_START, "cluster.start"),
     REQUEST(CLUSTER_STOP, "cluster.stop"),
     REQUEST(CLUSTER_NODES, "cluster.nodes"),

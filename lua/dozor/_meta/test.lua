@@ -64,7 +64,8 @@ function test.crash_node(node_id) end
 ---client would get. Each request has a new process, which is stopped afterwards. If that process crashes, the
 ---status is 500. After a streaming response the process keeps running, and its chunks arrive in the caller's
 ---mailbox. The request is parsed, and may be refused, by the server's own code. The server's options, such as
----`max_message_bytes`, do not apply. For a WebSocket, use `test.websocket`.
+---`max_message_bytes`, do not apply. A route with `upload` takes `body`, or `form` and `files`, and saves
+---into its real folder. For a WebSocket, use `test.websocket`.
 ---
 ---Raises `timeout` and `bad_argument`. Also works in scripts run by `dozor sim`. Waits.
 ---@param behavior string the name that the server's option `behavior` has

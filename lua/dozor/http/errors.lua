@@ -151,7 +151,7 @@ function M.describe(statuses, err, request)
   local status = statuses[err.code]
   if not status then return nil end
 
-  local body = { code = err.code, message = MESSAGES[err.code] }
+  local body = { code = err.code, message = string_or_nil(err.message_for_client) or MESSAGES[err.code] }
   if status >= 500 then
     log_failure(err, request, status)
   elseif not body.message then

@@ -29,6 +29,16 @@ local IDEMPOTENCY_KEY = {
   schema = { type = "string", minLength = 1, maxLength = expose.MAX_KEY_BYTES },
 }
 
+--- The body of a route with `upload`: one file, or a form with any fields.
+local BINARY = { type = "string", format = "binary" }
+local UPLOAD = {
+  required = true,
+  content = {
+    ["application/octet-stream"] = { schema = BINARY },
+    ["multipart/form-data"] = { schema = { type = "object", additionalProperties = true } },
+  },
+}
+
 local function json_content(schema) return { ["application/json"] = { schema = schema } } end
 
 --- Copies a schema, so that an empty `required` is encoded as a list.
@@ -72,7 +82,7 @@ local function written_operation(route, statuses)
   else
     responses["2XX"] = { description = "the route's response", content = json_content {} }
   end
-  return { requestBody = request_body(route.body), responses = responses }
+  return { requestBody = route.upload and UPLOAD or request_body(route.body), responses = responses }
 end
 
 local function exposed_operation(target, statuses)

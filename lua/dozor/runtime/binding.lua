@@ -84,14 +84,14 @@ local function bind_value(name, value, is_local, is_unit)
   local revision = sources.revision(name)
   behaviors.assert_behavior(("behaviour '%s'"):format(name), value)
   local run = callbacks_of(name, value, is_unit)
-  local routes = http_json.routers[value.handle_call] ~= nil
+  local routes, uploads = http_json.bind(value.handle_call)
 
   -- `callbacks_of` may have waited. If a reload has replaced the behaviour meanwhile, bind nothing. The
   -- starting process then resolves the name again.
   if revision ~= sources.revision(name) then return end
 
   local has_from, has_count = takes_from(value), counts_args(value.init)
-  core.behavior_bind(name, 0, run, has_from, is_local, has_count, is_unit, routes, revision)
+  core.behavior_bind(name, 0, run, has_from, is_local, has_count, is_unit, routes, revision, uploads)
 end
 
 --- Passes the named behaviour's callbacks to the core. If the name refers to a spec or to another worker's

@@ -23,6 +23,11 @@ local threads = {}
 local is_killed_at_end = setmetatable({}, { __mode = "k" })
 local watcher
 
+--- Maps a callback to a function that is called in its place if its process has ended. That function runs
+--- outside any process.
+---@type table<function, fun()>
+M.if_orphaned = setmetatable({}, { __mode = "k" })
+
 -- ------------------------------------------------------------------------------------------------ handles --
 
 --- Returns the running process's handles as the keys of a table, and the unwrapped luv module.
@@ -98,6 +103,7 @@ local function on_orphan(fn)
   local program = program_by_callback[fn]
   program_by_callback[fn] = nil
   if program then luv.close(program) end
+  if M.if_orphaned[fn] then M.if_orphaned[fn]() end
 end
 
 -- ----------------------------------------------------------------------------------------------- wrapping --

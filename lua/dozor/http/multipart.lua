@@ -1,0 +1,164 @@
+--- multipart.lua - splits a body of the type multipart/form-data (RFC 7578) as it arrives. It requires no
+--- other module, so that tests/fuzz/multipart.c can run it in a bare Lua state.
+
+local M = {}
+
+local MAX_HEAD_BYTES = 16384 -- for the headers of one part, and for the text before the first part
+local MAX_BOUNDARY_BYTES = 70 -- RFC 2046, section 5.1.1
+local IS_ENCODING = { base64 = true, ["quoted-printable"] = true }
+
+--- The headers of a part, as the client has sent them.
+---@class dozor.http.Part
+---@field field string the name of the form's field
+---@field name? string the file's name; nil for a text field
+---@field content_type? string
+
+local function refuse(problem) error({ code = "invalid_input", message = "the form " .. problem }, 0) end
+
+-- ------------------------------------------------------------------------------------------------ headers --
+
+--- Returns the parameters of a header's value, by lower-case name. Browsers write a quote as %22 and leave a
+--- backslash as it is, whereas some libraries write a quote as \". A quote therefore ends a value only if the
+--- parameter ends there too.
+---@param value string
+---@return table<string, string>
+local function parameters_of(value)
+  value = value .. ";"
+  local parameters, at = {}, value:find(";", 1, true)
+  while at and at < #value do
+    local name, from = value:match("^;[ \t]*([%w*-]+)=()", at)
+    if name and value:sub(from, from) == '"' then
+      local quote, stop = value:find('"[ \t]*;', from + 1)
+      if not quote then refuse "has a header with an unclosed quote" end
+      parameters[name:lower()] = value:sub(from + 1, quote - 1):gsub('\\"', '"'):gsub("%%22", '"')
+      at = stop
+    else
+      if name then parameters[name:lower()] = value:match("^[^; \t]*", from) end
+      at = value:find(";", at + 1, true)
+    end
+  end
+  return parameters
+end
+
+--- Returns the boundary of a form, or nil for any other type. Raises `invalid_input` if a form has none.
+---@param content_type? string
+---@return string?
+function M.boundary_of(content_type)
+  if not content_type or content_type:match("^[^; \t]*"):lower() ~= "multipart/form-data" then return nil end
+
+  local boundary = parameters_of(content_type).boundary or ""
+  if #boundary < 1 or #boundary > MAX_BOUNDARY_BYTES then
+    refuse "has no valid boundary in its Content-Type"
+  end
+  return boundary
+end
+
+local function byte_of(hex) return string.char(tonumber(hex, 16)) end
+
+--- Some libraries send a name that is not ASCII as `filename*` (RFC 8187).
+local function file_name_of(parameters)
+  local encoded = (parameters["filename*"] or ""):match "^[Uu][Tt][Ff]%-8'[^']*'(.*)$"
+  return encoded and encoded:gsub("%%(%x%x)", byte_of) or parameters.filename
+end
+
+---@param head string the rest of the boundary's line, and the headers, each after a CRLF
+---@return dozor.http.Part
+local function part_of(head)
+  if not (head .. "\r\n"):find "^[ \t]*\r\n" then refuse "contains its boundary" end
+
+  local headers = {}
+  for name, value in head:gmatch "\r\n([%w-]+):[ \t]*([^\r]*)" do
+    headers[name:lower()] = value
+  end
+  if IS_ENCODING[(headers["content-transfer-encoding"] or ""):lower()] then
+    refuse "has a part with a Content-Transfer-Encoding; send its bytes as they are"
+  end
+
+  local parameters = parameters_of(headers["content-disposition"] or "")
+  if not parameters.name then refuse "has a part without a name" end
+  return { field = parameters.name, name = file_name_of(parameters), content_type = headers["content-type"] }
+end
+
+-- --------------------------------------------------------------------------------------------------- body --
+
+---@class dozor.http.FormInput
+---@field read fun(): string?
+---@field text string the latest piece, after any bytes that were left of the previous one
+---@field at integer the first byte of `text` that is not parsed yet
+
+--- Appends the next piece to the unparsed bytes. Usually there are none, and the piece is not copied.
+---@param input dozor.http.FormInput
+local function read_more(input)
+  local rest = input.text:sub(input.at)
+  input.text, input.at = rest, 1 -- so that a stalled client does not keep the previous piece in memory
+
+  local piece = input.read() or refuse "ends before its last boundary"
+  input.text = rest == "" and piece or rest .. piece
+end
+
+--- Returns the position from which the text's end could be the beginning of the marker, which begins with CR.
+local function find_partial(text, at, marker)
+  local from = text:find("\r", math.max(at, #text - #marker + 2), true)
+  while from and text:sub(from) ~= marker:sub(1, #text - from + 1) do
+    from = text:find("\r", from + 1, true)
+  end
+  return from or #text + 1
+end
+
+--- Passes the buffered bytes before the marker to `take`. Returns true if it has also skipped the marker.
+---@param input dozor.http.FormInput
+local function pass_buffered(input, marker, take)
+  local text, at = input.text, input.at
+  local found = text:find(marker, at, true)
+  local stop = found or find_partial(text, at, marker)
+
+  input.at = found and found + #marker or stop
+  if stop > at then take(stop - at == #text and text or text:sub(at, stop - 1)) end
+  return found ~= nil
+end
+
+local function pass_until(input, marker, take)
+  while not pass_buffered(input, marker, take) do
+    read_more(input)
+  end
+end
+
+--- Returns the bytes before the marker, which are `what` in the error if they are too many.
+local function read_until(input, marker, what)
+  local text = ""
+  pass_until(input, marker, function(data)
+    if #text + #data > MAX_HEAD_BYTES then refuse("has more than 16 KiB of " .. what) end
+    text = text .. data
+  end)
+  return text
+end
+
+--- True if the boundary that has just been skipped is the last one.
+local function is_at_end(input)
+  while #input.text - input.at < 1 do
+    read_more(input)
+  end
+  return input.text:sub(input.at, input.at + 1) == "--"
+end
+
+--- Reads a whole form. Calls `on_part` for each part, and the function that it returns for each piece of that
+--- part, which is never empty. Raises `invalid_input` for a malformed form, and any error of the functions.
+---@param read fun(): string? returns the body's next bytes, or nil at its end
+---@param boundary string
+---@param on_part fun(part: dozor.http.Part): fun(data: string)
+function M.parse(read, boundary, on_part)
+  -- The first boundary needs no line break before it.
+  local input, delimiter = { read = read, text = "\r\n", at = 1 }, "\r\n--" .. boundary
+  read_until(input, delimiter, "text before its first boundary")
+
+  while not is_at_end(input) do
+    local part = part_of(read_until(input, "\r\n\r\n", "headers in one part"))
+    pass_until(input, delimiter, on_part(part))
+  end
+
+  repeat
+    local epilogue = read()
+  until not epilogue
+end
+
+return M

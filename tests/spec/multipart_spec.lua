@@ -1,0 +1,109 @@
+--- multipart_spec.lua - the parser of forms. uploads_spec.lua tests the routes that use it.
+
+local multipart = require "dozor.http.multipart"
+local seed = require "support.seed"
+
+--- Returns the parts, each with its `body`. `next_size` returns the size of each piece.
+local function parse(body, boundary, next_size)
+  local parts, at = {}, 1
+  local function read()
+    if at > #body then return nil end
+    local from = at
+    at = at + (next_size and next_size() or #body)
+    return body:sub(from, at - 1)
+  end
+
+  multipart.parse(read, boundary, function(part)
+    part.body = ""
+    table.insert(parts, part)
+    return function(data) part.body = part.body .. data end
+  end)
+  return parts
+end
+
+local function with_head(head) return "--b\r\n" .. head .. "\r\n\r\nx\r\n--b--" end
+
+local function pick(list) return list[math.random(#list)] end
+
+local function random_text(choices, max_count)
+  local texts = {}
+  for i = 1, math.random(0, max_count) do
+    texts[i] = pick(choices)
+  end
+  return table.concat(texts)
+end
+
+--- Returns a content that is full of near misses of the delimiter.
+local function random_content(delimiter)
+  local choices = { "\r", "\n", "\r\n\r\n", "-", "--", "\0", "\255", "x", delimiter:sub(2), delimiter:sub(1, -2) }
+  while true do
+    local content = random_text(choices, 12) .. delimiter:sub(1, math.random(0, #delimiter - 1))
+    if ("\r\n" .. content .. delimiter):find(delimiter, 1, true) == #content + 3 then return content end
+  end
+end
+
+local function random_form()
+  local boundary = random_text({ "-", "a", "B", "7" }, 69) .. pick { "-", "a" }
+  local delimiter, parts = "\r\n--" .. boundary, {}
+  local body = pick { "", "a preamble\r\n" } .. "--" .. boundary
+
+  for i = 1, math.random(0, 5) do
+    local part = { field = random_text({ "a", "[]", " ", "č", ";", "=" }, 4), body = random_content(delimiter) }
+    local head = ('Content-Disposition: form-data; name="%s"'):format(part.field)
+    if math.random(2) == 1 then
+      part.name, part.content_type = random_text({ "a", '"', "\\", "/", "; name=", "\255", "%" }, 6), "a/b; c=d"
+      head = ('%s; filename="%s"\r\ncontent-type: a/b; c=d'):format(head, (part.name:gsub('"', "%%22")))
+    end
+    parts[i] = part
+    body = body .. pick { "", " \t" } .. "\r\n" .. head .. "\r\n\r\n" .. part.body .. delimiter
+  end
+  return body .. "--", boundary, parts
+end
+
+describe("a form", function()
+  it("has the same random parts however it is split, and is refused if it is cut short", function()
+    for number = seed(1), seed(1) + 499 do
+      math.randomseed(number)
+      local body, boundary, parts = random_form()
+      local longest = pick { 1, 3, 40, 1000 }
+      local function next_size() return math.random(longest) end
+
+      equal({ number, parse(body .. pick { "", "\r\n", "\r\nmore" }, boundary, next_size) }, { number, parts })
+      raises("invalid_input", parse, body:sub(1, math.random(0, #body - 1)), boundary, next_size)
+    end
+  end)
+
+  it("may name a file as browsers and libraries do", function()
+    for parameter, name in pairs {
+      ["filename=a.txt"] = "a.txt",
+      ['FileName="a %22b%22.txt"'] = 'a "b".txt',
+      ['filename="a \\"b\\".txt"'] = 'a "b".txt',
+      ['filename="C:\\dir\\"'] = "C:\\dir\\",
+      ["filename=\"x\"; filename*=utf-8''%C4%8D.txt"] = "č.txt",
+    } do
+      local parts = parse(with_head("Content-Disposition: form-data; name=f; " .. parameter), "b")
+      equal(parts, { { field = "f", name = name, body = "x" } })
+    end
+  end)
+
+  it("is refused with the reason", function()
+    local named = "Content-Disposition: form-data; name=f"
+    for body, reason in pairs {
+      [with_head "Content-Type: a/b"] = "without a name",
+      [with_head(named .. '; filename="a')] = "unclosed quote",
+      [with_head(named .. "\r\nContent-Transfer-Encoding: BASE64")] = "Content-Transfer-Encoding",
+      [with_head(named .. (" "):rep(20000))] = "16 KiB of headers",
+      [("x"):rep(20000) .. "\r\n" .. with_head(named)] = "before its first boundary",
+      ["--bx\r\n" .. named .. "\r\n\r\n\r\n--b--"] = "contains its boundary",
+    } do
+      contains(raises("invalid_input", parse, body, "b").message, reason)
+    end
+  end)
+
+  it("is recognized by its content type", function()
+    equal(multipart.boundary_of 'Multipart/Form-Data; charset=utf-8;boundary="a b"', "a b")
+    equal(multipart.boundary_of "multipart/form-data-x; boundary=a", nil)
+    raises("invalid_input", multipart.boundary_of, "multipart/form-data")
+    raises("invalid_input", multipart.boundary_of, "multipart/form-data; boundary=" .. ("a"):rep(71))
+  end)
+end)

@@ -532,6 +532,12 @@ void handover_expire(struct thread *t, struct proc *p, uint64_t ref)
     sift_if_idle(t, p);
 }
 
+bool handover_is_request_ended(const struct proc *p, const struct msg *ended)
+{
+    const struct handover *h = p->handover;
+    return h && ended->ref == h->ref && is_sent_by(ended, h->requester);
+}
+
 struct mailbox *handover_aside(const struct proc *p)
 {
     return &p->handover->aside;

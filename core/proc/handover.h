@@ -75,6 +75,8 @@ void handover_sift(struct thread *t, struct proc *p);
  * it when a caller stops waiting, with `ref` 0. Also call it when p receives a REPLY, which may answer p's
  * own `before_move` call. `has_failed` is true if the REPLY is an error. */
 void handover_note_call_ended(struct thread *t, struct proc *p, uint64_t ref, bool has_failed);
+/* True if this CALL_ENDED is for the latest request of p's handover. False if p has no handover. */
+bool handover_is_request_ended(const struct proc *p, const struct msg *ended);
 /* Ends the handover of a process that has ROLE_LEAVING, and returns its messages to the mailbox. */
 void handover_end(struct thread *t, struct proc *p);
 /* Call before a STOP is queued for a process that has or had a handover. If the process has `before_move`,

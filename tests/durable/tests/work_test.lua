@@ -1,5 +1,6 @@
 --- work_test.lua - which work counts as finished, failed or stalled, and which of it is a problem, in simulated time.
 
+local command = require "support.command"
 local dozor = require "dozor"
 local core = require "dozor.core"
 local metrics = require "dozor.telemetry.metrics"
@@ -339,6 +340,16 @@ test("a call to a pool fails by its timeout, also if that ends the caller, or th
   dozor.cast(dozor.spawn("forwarder", {}, { node = peer }), { to = pool, message = { sleep_ms = LONG_MS } })
   dozor.sleep(6000)
   test.equal(figures_of("far").failed, 2)
+end)
+
+test("the handover of a busy pool is not a call that has timed out", function()
+  local name = supervise("start_shared", { behavior = "pool", args = { { behavior = "clerk", size = 1 } } })
+  local pool = start_child("start_shared", name, "p")
+  call_in_background(pool, { sleep_ms = LONG_MS })
+  dozor.sleep(100)
+
+  test.equal(command("restart", name .. "/p"), 0)
+  expect_no_trouble(name)
 end)
 
 test("a call to a pool fails by the pool's queue_timeout_ms", function()

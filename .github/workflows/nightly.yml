@@ -17,7 +17,7 @@ jobs:
       fail-fast: false
       matrix:
         job: [sim, swarm, workflows, scenarios, update, oracle, random, matrix, reload, mutants, inject,
-          sanitizers, bench, growth, tsan, fuzz, tidy, cluster, upgrade, soak]
+          sanitizers, bench, growth, tsan, fuzz, tidy, cluster, documents, upgrade, soak]
         include:
           - job: fuzz
             packages: clang libclang-rt-dev
@@ -25,6 +25,8 @@ jobs:
             packages: clang-tidy
           - job: cluster
             packages: patroni python3-etcd etcd-server
+          - job: documents
+            packages: python3
           - job: upgrade
             packages: ca-certificates ccache git sqlite3
     container:

@@ -114,5 +114,9 @@ pages=("${@:4}")
 [ $# -gt 3 ] || mapfile -t pages < <(grep -LF -e '$POSTGRES' -e 'luarocks --' "$docs"/README.md "$docs"/*/*.md)
 for page in "${pages[@]}"; do
   echo "$(basename "$page")"
+  if grep -qF 'You need `python3`' "$page" && ! command -v python3 >/dev/null; then
+    echo "  skipped: there is no python3"
+    continue
+  fi
   (trap end_children EXIT; check_page "$(realpath "$page")") || exit 1
 done

@@ -5,11 +5,14 @@ local base = tonumber(os.getenv "DOZOR_PORT_BASE" or "") or 8081
 
 local nodes = {}
 for n = 1, 3 do
-  local api = { id = "api", behavior = "http_server", args = { { port = base + n - 1, behavior = "api" } } }
+  local server = { port = base + n - 1, behavior = "api" }
+  local api = { id = "api", behavior = "http_server", args = { server } }
   nodes[n] = {
     id = ("box-%d@127.0.0.1:%d"):format(n, base + n + 2),
     supervisors = { { name = "web-" .. n, node_selector = "local", children = { api } } },
   }
 end
 
-return { nodes = nodes, shared_supervisors = { "renderers" } }
+local documents = { name = "documents", child_template = { behavior = "document" } }
+
+return { nodes = nodes, shared_supervisors = { "workers", documents } }

@@ -59,7 +59,8 @@ check() { # check COMMAND EXPECTED
   fi || fail "\$ $1
 does not print:
 $2"
-  if [[ "$1" =~ ^dozor\ new\ ([a-z]+)$ ]]; then # the project's config gets the same ports as the page
+  # The config of a new project, or of a copied example, gets the same ports as the page.
+  if [[ "$1" =~ ^dozor\ new\ ([a-z]+)$ || "$1" =~ ^cp\ -r\ .*/examples/([a-z]+)\"\ \.$ ]]; then
     local config="${BASH_REMATCH[1]}/cluster.lua"
     with_free_ports "$config" >"$work/cluster.lua" && mv "$work/cluster.lua" "$config"
   fi

@@ -54,6 +54,7 @@ dz_test(integration/reload_checks LABELS release_only COST 60 COMMAND ${with_pos
 dz_test(integration/reload_config LABELS release_only COST 60 COMMAND bash ${here}/reload_config.sh ${dozor})
 dz_test(integration/process_per_thing LABELS release_only COMMAND bash ${here}/process_per_thing.sh ${dozor})
 dz_test(integration/room LABELS release_only COMMAND bash ${here}/room.sh ${dozor})
+dz_test(example/retry_root LABELS release_only COMMAND bash ${here}/retry_root.sh ${dozor})
 dz_test(integration/start_shared LABELS release_only COST 100 COMMAND ${with_postgres} bash ${here}/start_shared.sh ${dozor})
 dz_test(integration/health LABELS release_only COST 100 ENVIRONMENT no_proxy=*
   COMMAND ${with_postgres} ${dozor} run --workers 1 ${PROJECT_SOURCE_DIR}/tests/health/run.lua)

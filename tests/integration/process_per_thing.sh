@@ -1,21 +1,17 @@
 #!/usr/bin/env bash
-# process_per_thing.sh DOZOR - runs the listings of docs/supervise/process-per-thing.md on the simulated clock, and loses
-# a node at chosen moments. docs.sh runs the page's own commands, which kill real nodes.
+# process_per_thing.sh DOZOR - runs examples/endpoints on the simulated clock, and loses a node at chosen moments.
+# docs.sh runs the commands of docs/supervise/process-per-thing.md, which kill real nodes.
 dozor="$(realpath "$1")"
 here="$(realpath "$(dirname "${BASH_SOURCE[0]}")")"
 source "$here/lib.sh"
-cd "$work" && mkdir behaviors || exit 1
-
-# The first line of a listing names its file.
-awk '/^```lua/ { getline; file = $2 } /^```/ { file = "" } file { print >file }' "$here/../../docs/supervise/process-per-thing.md"
+cd "$work" && cp -r "$here/../../examples/endpoints/." . || exit 1
 
 write behaviors/adder.lua <<'LUA'
--- Runs the guide's add.lua on its own node. As in `dozor shell`, the script finds `dozor` predefined.
-local dozor = require "dozor"
+-- Runs the example's add.lua on its own node.
 return {
   init = function() return {} end,
   handle_call = function()
-    setfenv(assert(loadfile "add.lua"), { dozor = dozor })()
+    dofile "add.lua"
     return true
   end,
 }

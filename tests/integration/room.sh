@@ -1,13 +1,11 @@
 #!/usr/bin/env bash
-# room.sh DOZOR - runs the listings of "A room's whole life" (docs/start/from-skynet.md) while players call the room.
+# room.sh DOZOR - runs examples/rooms while players call the room.
 dozor="$1"
 here="$(realpath "$(dirname "${BASH_SOURCE[0]}")")"
 source "$here/lib.sh"
 export XDG_RUNTIME_DIR="$work" # otherwise a command would also find the nodes of other tests
-cd "$work" && mkdir behaviors || exit 1
+cd "$work" && cp -r "$here/../../examples/rooms/." . || exit 1
 
-# The first line of a listing names its file.
-awk '/^```lua/ { getline; file = $2 } /^```/ { file = "" } file { print >file }' "$here/../../docs/start/from-skynet.md"
 port="$(free_port 2)"
 sed -i "s/:7001/:$port/; s/:7002/:$((port + 1))/" cluster.lua
 goal=1000000000

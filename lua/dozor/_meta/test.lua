@@ -50,7 +50,9 @@ function test.restore(address, saved) end
 function test.read_json(name) end
 
 ---Starts another node with the same behaviours and plug-ins, and waits until the new node has joined the
----cluster. A test can start at most 7 nodes. Not available with `--real-time`. Waits.
+---cluster. A test can start at most 7 nodes, which share one store. Every earlier or later `start_shared` of
+---the test also applies to them, unless its spec contains functions or behaviour tables. Not available with
+---`--real-time`. Waits.
 ---@param options? { attributes?: table<string, any> } the node's attributes, for selectors
 ---@return string node_id
 function test.start_node(options) end

@@ -286,6 +286,7 @@ end
 -- ------------------------------------------------------------------------------------------------- routes --
 
 local REQUEST_OPTIONS = { "headers", "body", "json", "form", "files", "args", "timeout_ms", "keep_nulls" }
+local MAX_BODY_BYTES = 15 * 2 ^ 20 -- the request must fit into one message
 
 local function json_of(headers, body, decode)
   local content_type = headers["content-type"]
@@ -313,6 +314,11 @@ local function write_request(line, options)
     body, headers["content-type"] =
       require("dozor.http.test_form").encode(options.form or {}, options.files or {})
   end
+  if #body > MAX_BODY_BYTES then
+    local advice = "a body of at most 15 MiB; to test an upload's limit, lower its max_bytes"
+    check.fail("options", advice, #body)
+  end
+
   headers.host = headers.host or "127.0.0.1"
   headers["content-length"] = body ~= "" and #body or nil
 

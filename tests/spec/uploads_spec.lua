@@ -142,6 +142,11 @@ describe("an upload route", function()
     equal(names_in(site.folder), {})
   end)
 
+  case("cannot be given a body that does not fit into a message, or a field that is not text", function(site)
+    contains(raises("bad_argument", put, site, "/save/a", { body = ("x"):rep(15 * 2 ^ 20 + 1) }).message, "15 MiB")
+    contains(raises("bad_argument", put, site, "/save/a", { form = { seconds = 1 } }).message, "form.seconds")
+  end)
+
   case("responds with 507 if too little space would remain", function(site)
     equal(put(site, "/save/a", { body = "x" }).status, 507)
   end, { min_free_bytes = 2 ^ 52 })

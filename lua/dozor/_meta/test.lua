@@ -67,7 +67,7 @@ function test.crash_node(node_id) end
 ---status is 500. After a streaming response the process keeps running, and its chunks arrive in the caller's
 ---mailbox. The request is parsed, and may be refused, by the server's own code. The server's options, such as
 ---`max_message_bytes`, do not apply. A route with `upload` takes `body`, or `form` and `files`, and saves
----into its real folder. For a WebSocket, use `test.websocket`.
+---into its real folder. A body has at most 15 MiB. For a WebSocket, use `test.websocket`.
 ---
 ---Raises `timeout` and `bad_argument`. Also works in scripts run by `dozor sim`. Waits.
 ---@param behavior string the name that the server's option `behavior` has

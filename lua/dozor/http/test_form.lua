@@ -33,9 +33,8 @@ function M.encode(form, files)
 
   local parts = {}
   for _, field in ipairs(util.sorted_keys(form)) do
-    if type(field) ~= "string" or type(form[field]) ~= "string" then
-      check.fail("options.form", "a table that maps names to strings", form)
-    end
+    if type(field) ~= "string" then check.fail("options.form", "a table whose keys are names", form) end
+    if type(form[field]) ~= "string" then check.fail("options.form." .. field, "a string", form[field]) end
     table.insert(parts, part_of(field, "", form[field]))
   end
   for i, file in ipairs(files) do

@@ -257,6 +257,24 @@ dashboard_stops_when_its_command_exits() {
   wait_until 30 refuses "$port" || fail "it is still there"
 }
 
+dashboard_has_the_log_lines_of_the_members_of_a_pool() {
+  local port
+  port=$(free_port)
+  write pool.lua <<'LUA'
+local dozor = require "dozor"
+local program = { command = { "sh", "-c", "echo out of ink >&2; sleep 0.2; exit 3" } }
+dozor.supervisor.start { name = "office", children = {
+  { id = "printers", behavior = "pool", args = { { behavior = "program", args = { program }, size = 1 } } } } }
+dozor.sleep "infinity"
+LUA
+  start pool env DOZOR_DASHBOARD_KEY=k "$dozor" run --dashboard "127.0.0.1:$port" "$work/pool.lua"
+  wait_until 30 answers "$port" '/query/log?key=k&of=office/printers' 'program exited' 2>/dev/null || fail "no line"
+  fetch "$port" '/query/log?key=k&of=office/printers'
+  expect fetched "out of ink program=sh stream=stderr part_of=office/printers"
+  kill "$started"
+  wait "$started" || fail "exit code $?"
+}
+
 following_events_or_logs_does_not_time_out_when_idle() {
   start_shop
   local shop="$started"
@@ -552,6 +570,7 @@ run_tests \
   metrics_show_the_backlog_and_lease_of_a_hung_store \
   programs_do_not_inherit_the_dashboard_key \
   dashboard_stops_when_its_command_exits \
+  dashboard_has_the_log_lines_of_the_members_of_a_pool \
   nodes_of_a_config_listen_on_consecutive_ports \
   following_events_or_logs_does_not_time_out_when_idle \
   client_that_disconnects_leaks_nothing \

@@ -5,6 +5,7 @@
 #include "base/ascii.h"
 #include "base/log.h"
 #include "base/utf8.h"
+#include "proc/work.h"
 #include "term/secret.h"
 #include "vm/state/lib.h"
 #include "vm/process/lib_trace.h"
@@ -47,13 +48,17 @@ static size_t add_field(struct log_field *fields, size_t count, const char *name
     return count + 1;
 }
 
-/* If the running process is supervised, adds its path and pid to the fields. Returns the new count. */
+/* If the running process is supervised, adds its path and pid to the fields. A pool's member gets the path
+ * of its pool. Returns the new count. */
 static size_t add_process(lua_State *L, struct log_field *fields, size_t count, char text[PID_TEXT_MAX])
 {
     const struct proc *p = vm_current(L);
-    if (!p || (!p->path && pid_is_none(p->parent)))
+    bool is_member = p && p->attempt && *work_part_of(p);
+    if (!p || (!p->path && !is_member && pid_is_none(p->parent)))
         return count;
 
+    if (is_member)
+        count = add_field(fields, count, "part_of", work_part_of(p));
     if (p->path)
         count = add_field(fields, count, "child", p->path);
     text[pid_format(&vm_rt(L)->nodes, p->pid, text)] = '\0';

@@ -168,7 +168,8 @@ local function run(command, typed, folder)
   if command.prepare then command.prepare(words, options) end
   local node = options.node
   options.node = nil
-  return cli_client.run({ command = command, node = node, options = options, words = words }, folder)
+  local client = command.name == "dashboard" and require "dozor.cli.dashboard" or cli_client
+  return client.run({ command = command, node = node, options = options, words = words }, folder)
 end
 
 --- Adds a traceback to any error except a usage error.

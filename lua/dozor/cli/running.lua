@@ -53,6 +53,7 @@ end
 ---socket, which is a hash if the id is long.
 ---@field name string
 ---@field process? integer the OS process id; nil if the connection was not accepted
+---@field user? integer the uid of that process
 ---@field knows? string[] the ids of the nodes in its cluster, its own first; nil until the node has sent them
 ---@field stopping? boolean the node has reported that it is stopping
 ---@field lacks_descriptors? boolean the node refused the connection for lack of descriptors or threads
@@ -67,7 +68,7 @@ Node.__index = Node
 local function peer_process(pipe)
   local credentials, size = ffi.new "int[3]", ffi.new("unsigned[1]", 12)
   if ffi.C.getsockopt(pipe:fileno(), SOL_SOCKET, SO_PEERCRED, credentials, size) ~= 0 then return nil end
-  return credentials[0]
+  return credentials[0], credentials[1]
 end
 
 --- Connects to a control socket, and removes the socket if a killed node left it behind. A suspended node
@@ -84,7 +85,7 @@ local function connect(path)
       return
     end
 
-    node.process = peer_process(node.pipe)
+    node.process, node.user = peer_process(node.pipe)
     node.pipe:read_start(function(_, part)
       node.text = node.text .. (part or "")
       node.ended = not part

@@ -2,7 +2,8 @@
 --- the payload in decimal, a newline, and the payload.
 ---
 --- From the node:
----   n     sent on connect: the ids of the cluster's nodes, its own first, each followed by a space
+---   n     sent on connect: the ids of the cluster's nodes, its own first, each followed by a space;
+---         `dozor dashboard` repeats it as a heartbeat
 ---   b     sent instead of `n` if the node is stopping and accepts no more commands
 ---   d     sent instead of `n` if the node lacks the file descriptors, or the thread, for a command
 ---   o, e  text for standard output and for standard error

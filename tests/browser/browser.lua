@@ -1,6 +1,8 @@
 --- browser.lua - headless Chromium, driven through ChromeDriver: browser.open(url) -> page
 ---   run(code, ...)        runs a JavaScript function body with `...` as its `arguments`, and returns the result
 ---   wait_until(code, ms)  waits until the expression is true; the default limit is two minutes
+---   visit(url)
+---   in_new_tab(url, fn)   calls fn while a second tab is the current one, and then closes that tab
 ---   resize(width, height)
 ---   dark(on)
 ---   save_picture(path)    saves the visible area as a PNG
@@ -77,8 +79,19 @@ function M.open(url, prelude)
   page:resize(1280, 900)
   page:dark(false)
   if prelude then command(page, "Page.addScriptToEvaluateOnNewDocument", { source = prelude }) end
-  ask(port, "POST", page.path .. "/url", { url = url })
+  page:visit(url)
   return page
+end
+
+function Page:visit(url) ask(self.port, "POST", self.path .. "/url", { url = url }) end
+
+function Page:in_new_tab(url, fn)
+  local first = ask(self.port, "GET", self.path .. "/window")
+  ask(self.port, "POST", self.path .. "/window", { handle = ask(self.port, "POST", self.path .. "/window/new", { type = "tab" }).handle })
+  self:visit(url)
+  fn()
+  ask(self.port, "DELETE", self.path .. "/window")
+  ask(self.port, "POST", self.path .. "/window", { handle = first })
 end
 
 function Page:run(code, ...)

@@ -491,12 +491,94 @@ describe("the dashboard's search", function()
       end
       equal({ page.get("search", { text = "a99" }).found, page.get("search", { text = "accounts/a99" }).found }, { {}, {} })
       equal(page.ids { of = "accounts", where = " balance>24  balance<=26" }, "a25 a26")
+      equal(page.ids { of = "accounts", where = 'balance > 23 balance <26 balance>= 25 owner = "" owner= balance>0' }, "a25")
       equal(page.ids { of = "accounts", where = 'owner="Ann \\"A\\" Lee" balance=0' }, "x/y=1")
       equal(page.ids { of = "accounts", after = select(2, page.ids { of = "accounts" }) }, "a26 a27 x/y=1")
       contains(page.ids { of = "accounts", where = "balance" }, "as in status=held")
       contains(page.ids { of = "accounts", where = "api_token>h" }, "is redacted")
       contains(page.ids { of = "accounts", where = "owner>=postgres://u:h" }, "compares text only with =")
     end)
+  end)
+end)
+
+describe("the dashboard's view of a failure", function()
+  dozor.behaviors.register("fuse", { init = function() return {} end, handle_call = function(text) error(text) end })
+
+  it("finds a child whose supervisor has given up, with its last error and traceback", function()
+    with_accounts(function(page)
+      dozor.spawn(function()
+        S.start { name = "panel", restart_intensity = { max_restarts = 0 }, children = { { id = "f1", behavior = "fuse" } } }
+        dozor.call(S.child("panel", "f1").pid, "blown")
+      end)
+      wait_until(function() return (page.get("search", { text = "panel" }).found[1] or {}).status == "gone" end)
+
+      for _, text in ipairs { "f1", "panel/f1" } do
+        local found = page.get("search", { text = text }).found
+        equal({ #found, found[1].path, found[1].status }, { 1, "panel/f1", "gone" })
+        contains(found[1].last_crash.reason, "blown")
+      end
+      local last = page.get("why", { of = "panel/f1" }).found.past[1]
+      contains(last.reason, "blown")
+      contains(last.crash.traceback, "dashboard_spec.lua")
+      require("dozor.inspect.queries").dismiss_root "panel"
+    end)
+  end)
+
+  it("has the restarts and the last crash of a child in the results of a search", function()
+    with_accounts(function(page)
+      S.start { name = "panel", children = { { id = "spare", behavior = "fuse" } } }
+      for restarts = 1, 2 do
+        truthy(not pcall(dozor.call, S.child("panel", "spare").pid, "blown"))
+        wait_until(function() return S.child("panel", "spare").restart_count == restarts end)
+      end
+      local found = page.get("search", { text = "spare" }).found
+      equal({ #found, found[1].status, found[1].restarts }, { 1, "running", 2 })
+      contains(found[1].last_crash.reason, "blown")
+      S.stop "panel"
+    end)
+  end)
+
+  it("marks a pool whose members keep crashing, with their errors", function()
+    with_accounts(function(page)
+      dozor.behaviors.register("bulb", { init = function() return {} end, handle_call = function(text) error(text) end })
+      local sup = S.start { name = "lamps", children = { { id = "pool", behavior = "pool", args = { { behavior = "bulb", size = 2 } } } } }
+      for _ = 1, 6 do truthy(not pcall(dozor.call, S.child(sup, "pool").pid, "burnt out")) end
+
+      equal(wait_until(function() return problems_of(page, "work_failing")[1] end).children, { "lamps/pool" })
+      local found = page.get("why", { of = "lamps/pool" }).found
+      contains(found.child.last_crash.reason, "burnt out")
+      contains(found.part_crashes[1].crash.traceback, "dashboard_spec.lua")
+      S.stop(sup)
+    end)
+  end)
+
+  it("counts each child of a row once, also across batches, and says where children have moved", function()
+    local function batch(fields)
+      local events = {}
+      for i, id in ipairs { "a", "b", "a" } do
+        events[i] = { supervisor_id = "s", child_id = id, path = "s/" .. id, timestamp = i, to_node = id .. "@h:1" }
+        for name, value in pairs(fields) do events[i][name] = value end
+      end
+      return events
+    end
+
+    local rows_of = require("dozor.control.timeline").rows
+    for text, fields in pairs {
+      ["6 restarts of 2 children: killed"] = { type = "child_restarted", reason = "killed" },
+      ["2 children stopped: killed (6 times)"] = { type = "child_stopped", reason = "killed" },
+      ["2 children moved from c to a, b (6 times)"] = { type = "child_migrated", from_node = "c@h:1" },
+    } do
+      local rows = rows_of(batch(fields), select(2, rows_of(batch(fields))))
+      equal({ #rows, rows[1].text, rows[1].is_continued }, { 1, text, true })
+    end
+  end)
+
+  it("encodes any bytes as UTF-8, and restores them", function()
+    local bytes = require "dozor.dashboard.bytes"
+    equal(bytes.encode "Zoë 😀 %FF", "Zoë 😀 %FF")
+    for _, id in ipairs { "a\xff\x80", "é\xa9", "\xed\xa0\x80", "\xf4\x8f", bytes.encode "\xff" } do
+      equal(bytes.decode(dozor.json.decode(dozor.json.encode(bytes.encode(id)))), id)
+    end
   end)
 end)
 

@@ -143,52 +143,74 @@ local function group_of(event)
   return field and ("%s %s %s"):format(event.type, event.supervisor_id, value)
 end
 
-local function children_text(count) return text.plural(count, "child", "children") end
+---@class dozor.control.Run consecutive events that share a row
+---@field first table the first event
+---@field group? string
+---@field at number the time of the last event
+---@field count integer of the events
+---@field child_count integer of the different children
+---@field has_child table<string, true> by path
+---@field destinations table<string, true> the names of the nodes to which children have moved
 
-local MANY = {
-  child_started = function(e, count) return above(e), children_text(count) .. " started" end,
-  child_stopped = function(e, count)
-    return above(e), ("%s stopped: %s"):format(children_text(count), reason(e.reason))
+local function extend(run, event)
+  run.count, run.at = run.count + 1, event.timestamp
+  if run.group and not run.has_child[event.path] then
+    run.has_child[event.path], run.child_count = true, run.child_count + 1
+  end
+  if event.to_node then run.destinations[text.short(event.to_node)] = true end
+end
+
+--- For each grouped type but restarts, a function that returns what has happened to the children.
+local VERBS = {
+  child_started = function() return "started" end,
+  child_stopped = function(e) return "stopped: " .. reason(e.reason) end,
+  child_migrated = function(e, run)
+    local to = table.concat(util.sorted_keys(run.destinations), ", ")
+    return ("moved from %s to %s"):format(text.short(e.from_node or "?"), to)
   end,
-  child_migrated = function(e, count)
-    return above(e), ("%s moved from %s"):format(children_text(count), text.short(e.from_node or "?"))
-  end,
-  child_pending = function(e, count)
-    return above(e), ("%s are pending: %s"):format(children_text(count), reason(e.cause))
-  end,
-  child_restarted = function(e, count, children)
-    if children == 1 then return e.path, ("restarted %d times: %s"):format(count, restart_reason(e)) end
-    return above(e), ("%d restarts of %s: %s"):format(count, children_text(children), restart_reason(e))
+  child_pending = function(e, run)
+    return (run.child_count == 1 and "is" or "are") .. " pending: " .. reason(e.cause)
   end,
 }
 
-local function count_children(events, first, count)
-  local run = table.move(events, first, first + count - 1, 1, {})
-  return #util.group_by(run, function(event) return event.child_id end)
+---@return string? subject, string? what
+local function describe_run(run)
+  local event, count, is_one = run.first, text.number(run.count), run.child_count == 1
+  if run.count == 1 then return describe(event) end
+
+  local children = text.plural(run.child_count, "child", "children")
+  if event.type == "child_restarted" then
+    if is_one then return event.path, ("restarted %s times: %s"):format(count, restart_reason(event)) end
+    return above(event), ("%s restarts of %s: %s"):format(count, children, restart_reason(event))
+  end
+
+  local what = VERBS[event.type](event, run)
+  if run.count > run.child_count then what = ("%s (%s times)"):format(what, count) end
+  if is_one then return event.path, what end
+  return above(event), children .. " " .. what
 end
 
 --- Converts sorted events to rows, dropping redundant events and merging consecutive similar ones. `since`
---- and `at` are the times of a row's first and last event. Only a single event of a child has a `path`.
+--- and `at` are the times of a row's first and last event. A row about a single child has its `path`.
 ---@param events table[] each has the `node` that recorded it
----@return table[]
-function M.rows(events)
-  events = M.without_duplicates(events)
-  local rows, i = {}, 1
-  while i <= #events do
-    local first, count = events[i], 1
-    local group = group_of(first)
-    while group and events[i + count] and group_of(events[i + count]) == group do
-      count = count + 1
+---@param earlier? dozor.control.Run if the events extend it, its row is returned again with `is_continued`
+---@return table[] rows
+---@return dozor.control.Run? last for the call with the events that follow
+function M.rows(events, earlier)
+  local runs, rows, last = {}, {}, earlier
+  for _, event in ipairs(M.without_duplicates(events)) do
+    local group = group_of(event)
+    if not (group and last and last.group == group) then
+      last = { first = event, group = group, at = 0, count = 0, child_count = 0, has_child = {} }
+      last.destinations = {}
     end
+    if runs[#runs] ~= last then table.insert(runs, last) end
+    extend(last, event)
+  end
 
-    local subject, what
-    if count > 1 then
-      subject, what = MANY[first.type](first, count, count_children(events, i, count))
-    else
-      subject, what = describe(first)
-    end
-
-    local is_one_child = count == 1 and first.child_id
+  for _, run in ipairs(runs) do
+    local first, subject, what = run.first, describe_run(run)
+    local crashed = first.type == "process_crashed" and (nonempty(first.child) or nonempty(first.part_of))
     if subject then
       rows[#rows + 1] = {
         since = first.timestamp,
@@ -196,14 +218,14 @@ function M.rows(events)
         subject = subject,
         text = what,
         type = first.type,
-        count = count,
-        at = events[i + count - 1].timestamp,
-        path = is_one_child and first.path or nil,
+        count = run.count,
+        at = run.at,
+        path = run.child_count == 1 and first.path or crashed or nil,
+        is_continued = run == earlier or nil,
       }
     end
-    i = i + count
   end
-  return rows
+  return rows, last
 end
 
 --- Drops redundant events: a crash that the child's restart already reports, and repeated reports of the same

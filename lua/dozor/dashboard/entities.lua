@@ -2,6 +2,7 @@
 --- child. Clients have chosen the values, so those are sent as text, and cut.
 
 local core = require "dozor.core"
+local crashes = require "dozor.inspect.crashes"
 local dashboard_commands = require "dozor.dashboard.commands"
 local find = require "dozor.inspect.find"
 local nodes = require "dozor.control.nodes"
@@ -22,6 +23,7 @@ local M = {}
 local LAST_SEQ = require("dozor.store.common.operations").LAST_SEQ
 local PAGE = 25 -- rows of a list or of a history
 local STEPS = 200 -- of a workflow's timeline
+local EVENTS = 200 -- of each node, in which a search looks for children that are gone
 local TEXT_BYTES, ROW_BYTES = 4000, 400 -- of one string or value, and of a state in a list
 local INFO_MS = 1000 -- the timeout of process.info, which does not reply during a long turn
 local LIST_MS = 30000 -- without an index, a page may need a scan of all records
@@ -47,6 +49,19 @@ local function or_text(query)
 end
 
 -- ---------------------------------------------------------------------------------------------- one child --
+
+--- Sets `last_crash` in each of `owners`, from the path with the same index; see `crashes.of_paths`.
+---@param owners table[]
+---@param of_paths string[]
+---@param only? table<string, boolean> the nodes to ask
+function M.add_last_crashes(owners, of_paths, only)
+  for _, reply in ipairs((nodes.query("last_crashes", of_paths, only, true))) do
+    for i, crash in pairs(reply.value) do
+      crash.reason = text.line(text.reason(crash.reason), 200)
+      owners[i].last_crash = crashes.latest(owners[i].last_crash, crash)
+    end
+  end
+end
 
 --- Returns the saved state of a target of `dozor why`, with the node whose store has it, or nil.
 local function saved_of(found)
@@ -78,6 +93,7 @@ function M.why(params)
   if not found then return { text = reply.text } end
 
   shorten_lists(found)
+  if found.child then M.add_last_crashes({ found.child }, { found.path }) end
   local info = found.pid and nodes.try(process.info, found.pid, INFO_MS)
   found = with_short_strings(found)
   return { found = found, info = info, saved = saved_of(found), text = reply.text }
@@ -115,20 +131,65 @@ end
 
 -- ----------------------------------------------------------------------------------------------- searches --
 
---- Finds the children, supervisors and processes with an id, a path or a name.
----@param params { text: string? }
-local function search(params)
+--- Returns the paths of the children and supervisors named `word` whose exits a node remembers.
+local function departed_paths(word)
   local found = {}
-  for _, target in ipairs(find.all(params.text or "")) do
-    local status = target.child and target.child.status or "running"
-    local is_entity = target.unit ~= nil and target.unit.id ~= false
-    if status ~= "absent" then
-      table.insert(found, { path = target.path, status = status, is_entity = is_entity })
+  for _, reply in ipairs((nodes.query("departed", { word = word, limit = EVENTS }, nil, true))) do
+    local ended = reply.value.ended
+    if ended and (ended.path == word or paths.last(ended.path) == word) then found[ended.path] = true end
+
+    for _, event in ipairs(reply.value.events) do
+      if event.path == word or event.child_id == word then found[event.path] = true end
     end
   end
-  return { found = util.first(found, PAGE) }
+  return found
+end
+
+--- Finds the children, supervisors and processes with an id, a path or a name, and then those that are gone.
+---@param params { text: string? }
+local function search(params)
+  local word = params.text or ""
+  local found, is_gone = {}, departed_paths(word)
+  for _, target in ipairs(find.all(word)) do
+    local child = target.child or { status = "running" }
+    if child.status ~= "absent" then
+      local entry = { path = target.path, status = child.status, restarts = child.restarts }
+      entry.is_entity = target.unit ~= nil and target.unit.id ~= false
+      table.insert(found, entry)
+      is_gone[target.path] = nil
+    end
+  end
+
+  for _, path in ipairs(util.sorted_keys(is_gone)) do
+    table.insert(found, { path = path, status = "gone" })
+  end
+
+  local page, of_paths = util.first(found, PAGE), {}
+  for i, entry in ipairs(page) do
+    of_paths[i] = entry.path
+  end
+  M.add_last_crashes(page, of_paths)
+  return { found = page }
 end
 M.search = or_text(search)
+
+--- Joins the words of a condition that has spaces around its operator, as `balance > 5800` has.
+local function join_conditions(words)
+  local function has_operator(word) return word:find '^[^"]*[<>=]' end
+
+  local joined = {}
+  for _, word in ipairs(words) do
+    local last = joined[#joined]
+    local is_operator = last and not has_operator(last) and word:find "^[<>=!~]"
+    local is_value = last and last:find "^[^<>=]*[<>=]+$" and not has_operator(word)
+    if is_operator or is_value then
+      joined[#joined] = last .. word
+    else
+      table.insert(joined, word)
+    end
+  end
+  return joined
+end
 
 --- Splits `status=held name="A B"` into the values of --where.
 ---@param line? string
@@ -147,7 +208,7 @@ local function words_of(line)
   end
 
   if word[1] then table.insert(words, table.concat(word)) end
-  return words
+  return join_conditions(words)
 end
 
 --- Refuses conditions that could reveal a redacted value through repeated searches. Any string may contain

@@ -1,6 +1,7 @@
 --- redactor.lua - removes the credentials, and the fields of `history.redact`, from all that the dashboard
 --- sends. A log line or an error may quote any child's data, so the lists of all behaviours apply everywhere.
 
+local bytes = require "dozor.dashboard.bytes"
 local core = require "dozor.core"
 local nodes = require "dozor.control.nodes"
 local redaction = require "dozor.runtime.redaction"
@@ -38,7 +39,7 @@ local function is_hidden(owner, key, is_user_data)
 end
 
 local function clean(value, is_user_data)
-  if type(value) == "string" then return core.redact(value, packed_names) end
+  if type(value) == "string" then return bytes.encode(core.redact(value, packed_names)) end
   if type(value) ~= "table" then return value end
 
   local copy = setmetatable({}, getmetatable(value) == core.json_list and core.json_list or nil)
@@ -50,7 +51,7 @@ local function clean(value, is_user_data)
   return copy
 end
 
---- Returns a redacted copy of a reply, or of a part of one.
+--- Returns a redacted copy of a reply, or of a part of one. Its strings are encoded as in bytes.lua.
 ---@generic T
 ---@param reply T
 ---@return T

@@ -29,6 +29,7 @@ local M = {}
 local FOLD = 20 -- a supervisor with more children is sent without them; the page loads them on demand
 local TROUBLED = 5 -- how many of its restarted children, and of its troubled subtrees, are sent anyway
 local ROWS = 500 -- the maximum number of events or log lines in a reply
+local WORK_FAILING = require("dozor.health.checks").BY_CODE.work_failing.code
 local HOUR_MS, DAY_MS = 3600000, 86400000
 local IDLE_MS = 60000 -- the server pings a WebSocket that has been silent for this long
 
@@ -195,12 +196,21 @@ local function add_crashes(trees, only)
       paths[#paths + 1], owners[#owners + 1] = child_path(tree.path, child.id), child
     end
   end
+  entities.add_last_crashes(owners, paths, only)
+end
 
-  for _, reply in ipairs((nodes.query("last_crashes", paths, only, true))) do
-    for i, crash in pairs(reply.value) do
-      crash.reason = text.line(text.reason(crash.reason), 200)
-      owners[i].last_crash = crashes.latest(owners[i].last_crash, crash)
+--- Sets `children` in each problem `work_failing` to the paths of the children that have failed last on each
+--- node. Nothing else marks a pool whose members exit without a crash report, as programs do.
+local function add_failing_children(problems, summaries)
+  local by_parent = {}
+  for _, work in ipairs(nodes.concat_replies(summaries, "recent_work")) do
+    if work.path and work.failed > 0 then
+      by_parent[work.path] = util.append(by_parent[work.path] or {}, { work.child })
     end
+  end
+
+  for _, problem in ipairs(problems) do
+    if problem.code == WORK_FAILING then problem.children = by_parent[problem.path] end
   end
 end
 
@@ -233,6 +243,7 @@ function M.now(period, selected)
   end
 
   add_crashes(sum.supervisors, has_replied)
+  add_failing_children(sum.problems, summaries)
   sum.counts = nodes.concat_replies(replies, "counts")
   sum.work = dashboard_work.describe(sum, replies, summaries)
   return sum
@@ -323,8 +334,12 @@ function queries.pulse(params, session)
   return { slots = slots }
 end
 
---- Returns the metrics of each node, in the format of runtime/metrics.lua.
-function queries.metrics() return { time = core.now(), nodes = (nodes.query("metrics", nil, nil, true)) } end
+--- Returns the metrics of each node, in the format of runtime/metrics.lua. The next reply may come from
+--- another node, so the time is that of the wall clock.
+function queries.metrics()
+  local replies = nodes.query("metrics", nil, nil, true)
+  return { time = core.wall_ms(), nodes = replies }
+end
 
 queries.why = entities.why
 queries.history = entities.history

@@ -150,7 +150,7 @@ function M.timings(params)
   return result
 end
 
---- Returns a supervisor's part of `dozor workflows`. The page does not poll it.
+--- Returns a supervisor's part of `dozor workflows`.
 ---@param params { of: string? }
 function M.workflows(params)
   local ok, result = pcall(workflows.summarize, params.of or "")

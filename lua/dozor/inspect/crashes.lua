@@ -28,6 +28,7 @@ local function read_all()
   local by_path = {}
   for _, event in ipairs(common.history(TYPES)) do
     local path = event.child or event.path or ""
+    if path == "" then path = event.part_of or "" end -- such as a pool's member
     if path ~= "" and not IS_ORDERLY[event.reason] then
       local crash = { path = path, pid = event.ended or event.pid, at = event.timestamp }
       crash.reason = event.reason
@@ -39,8 +40,8 @@ local function read_all()
   return by_path
 end
 
---- Returns the last crash that this node knows for each path. A supervisor's path with a final "/" stands for
---- any of its children, including those that are gone.
+--- Returns the last crash that this node knows for each path, which may be that of a part of the child.
+--- A supervisor's path with a final "/" stands for any of its children, including those that are gone.
 ---@param paths string[]
 ---@return table<integer, dozor.inspect.Crash> by the index of the path
 function M.of_paths(paths)

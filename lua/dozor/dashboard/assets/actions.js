@@ -1,7 +1,7 @@
 // actions.js - buttons that change something. Each asks for a confirmation, and the read-only key gets none.
 
 import { h } from './dom.js'
-import { plural } from './format.js'
+import { capital, labelOf, plural } from './format.js'
 import { act, changed, refresh, reloadAll, state } from './data.js'
 
 /** The action in progress. `scope` identifies its buttons, and `phase` is "preparing", "asking", "running" or "done". */
@@ -38,9 +38,9 @@ export function actionBar(scope, offers) {
   })
   const buttons = action.phase === 'asking'
     ? [h('span', { class: 'question' }, action.question), h('button', { key: 'yes', class: 'yes', onclick: () => perform(action) }, action.yes),
-        h('button', { key: 'no', onclick: () => { forgetAction(); changed() } }, 'No')]
+        h('button', { key: 'no', 'data-default': true, onclick: () => { forgetAction(); changed() } }, 'No')]
     : offers.map(offer => h('button', { key: offer.label, disabled: isBusy, onclick: () => choose(offer) }, offer.label, isBusy && action.label === offer.label && ' …'))
-  return [buttons.length > 0 && h('div', { key: 'actions', class: `actions ${action.phase === 'asking' ? 'asking' : ''}`, role: 'group', 'aria-label': 'actions' }, buttons),
+  return [buttons.length > 0 && h('div', { key: 'actions', class: `actions ${action.phase === 'asking' ? 'asking' : ''}`, role: 'group', 'aria-label': 'actions', tabindex: -1 }, buttons),
     action.result && h('p', { key: 'result', class: `result ${action.result.ok ? '' : 'bad'}`, role: 'status' }, action.result.text)]
 }
 
@@ -53,8 +53,10 @@ const DOES = {
   cancel: 'The cancellation will be raised at the next step that can be cancelled.'
 }
 
-const capital = word => word[0].toUpperCase() + word.slice(1)
-const offer = (name, path, to) => ({ label: capital(name), prepare: () => ({ question: DOES[name], yes: `Yes, ${name}`, run: () => act(path, { to }) }) })
+const offer = (name, path, to) => ({
+  label: capital(name),
+  prepare: () => ({ question: [`${capital(name)} `, h('bdi', {}, labelOf(to)), `? ${DOES[name]}`], yes: `Yes, ${name}`, run: () => act(path, { to }) })
+})
 
 export const childOffer = (name, target) => offer(name, name, target)
 export const workflowOffer = (name, path) => offer(name, `workflows/${name}`, path)

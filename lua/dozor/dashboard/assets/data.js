@@ -8,8 +8,10 @@ const HIDDEN_MS = 15000  // the interval while the page is hidden
 const PULSE_MS = 10000   // the interval between polls of the probe results
 const CALM_MS = 15000    // the interval between reloads of children whose supervisor looks unchanged
 const TIMEOUT_MS = 6000  // the timeout of a query
+const LIVE_MS = 10000    // data that is older than this is not live
 const TOGETHER_MS = 5000 // supervisors that start within this time of each other share a row
-const SCAN_MS = 35000    // the timeout of a query that is not polled, and may have to read all records
+const SCAN_MS = 35000    // the timeout of a query that may have to read all records
+const SCAN_PAUSE = 10    // the pause after such a query is at least this many times as long as the query
 const RATE_MS = 20000    // the period of a supervisor's rate
 const MOST_EVENTS = 1000
 const PAGE = 100         // the number of children per query
@@ -17,8 +19,8 @@ const PAGE = 100         // the number of children per query
 export const state = {
   now: null,          // the cluster's state, from the last successful poll
   receivedAt: 0,      // when `now` was received
-  fault: null,        // the error of the last poll, if it failed
-  live: false,        // true while the WebSocket is connected
+  fault: null,        // the Error of the last poll, if it failed; `isRefusal` is set if the key was not accepted
+  live: false,        // true while the WebSocket is connected, and `events` is complete
   events: null,       // the rows of the timeline, newest last
   period: 'hour',     // what the charts cover: 'hour' or 'day'
   selected: '',       // the path that was last opened in the panel; its subtree is always loaded
@@ -32,17 +34,26 @@ export let changed = () => {}
 /** Sets the function that is called after each change of `state`. */
 export const onChange = fn => { changed = fn }
 
-/** Moves the key from the URL into this origin's local storage, which other ports of the host cannot read. */
+/** Moves the key from the URL into the tab's own storage. A tab that has none begins with the last key that was accepted. */
 function takeKey() {
   const given = /[?&]key=([^&]*)/.exec(location.search)?.[1] // percent-encoded, as the node accepts it
   try {
-    if (!given) return localStorage.getItem('key') ?? ''
-    localStorage.setItem('key', given)
+    const own = given || sessionStorage.getItem('key') || localStorage.getItem('key') || ''
+    sessionStorage.setItem('key', own)
     history.replaceState(null, '', location.pathname + location.hash)
-  } catch { /* without local storage, the key stays in the URL */ }
-  return given ?? ''
+    return own
+  } catch { // without storage, the key stays in the URL
+    return given ?? ''
+  }
 }
+let isKeyNew = /[?&]key=/.test(location.search)
 const key = takeKey()
+
+/** Saves a key from the URL for new tabs. Other ports of the host cannot read this origin's storage. */
+function rememberKey() {
+  try { if (isKeyNew) localStorage.setItem('key', key) } catch { /* storage is disabled */ }
+  isKeyNew = false
+}
 
 async function call(path, options) {
   let response
@@ -52,7 +63,8 @@ async function call(path, options) {
     throw new Error(error.name === 'TimeoutError' ? 'the node is not responding' : 'the node cannot be reached')
   }
   if (response.ok) return response.json()
-  throw new Error(response.status === 403 ? (await response.text()).trim() : `the node responded with ${response.status} ${response.statusText}`)
+  if (response.status === 403) throw Object.assign(new Error((await response.text()).trim()), { isRefusal: true })
+  throw new Error(`the node responded with ${response.status} ${response.statusText}`)
 }
 
 const queryString = params => new URLSearchParams(Object.entries(params).filter(([, value]) => value !== undefined && value !== '')).toString()
@@ -64,18 +76,22 @@ export const act = (action, params) => call(`do/${action}?${queryString(params)}
 
 const resources = []
 
-/** A query whose `reply` or `fault` a view needs. It runs when `get` is called with new parameters, and then every `ms`, if given. */
+/**
+ * A query whose `reply` or `fault` a view needs. It runs when `get` is called with new parameters, and then every `ms`.
+ * Without `ms`, it may scan the store, so a slow one is repeated less often.
+ */
 export function resource(name, ms) {
-  const self = { params: null, reply: null, fault: null, timer: 0, loads: 0, isUsed: false }
+  const self = { params: null, reply: null, receivedAt: 0, fault: null, timer: 0, loads: 0, isUsed: false }
   self.reload = async () => {
     clearTimeout(self.timer)
-    const load = ++self.loads
+    const load = ++self.loads, began = Date.now()
     if (!self.params) return
     const outcome = await query(name, self.params, ms ? {} : { signal: AbortSignal.timeout(SCAN_MS) })
-      .then(reply => ({ reply, fault: null }), error => ({ fault: error.message }))
+      .then(reply => ({ reply, receivedAt: Date.now(), fault: null }), error => ({ fault: error.message }))
     if (load !== self.loads) return
     Object.assign(self, outcome)
-    if (ms) self.timer = setTimeout(self.reload, document.hidden ? HIDDEN_MS : ms)
+    const pause_ms = ms ?? Math.max(POLL_MS, SCAN_PAUSE * (Date.now() - began))
+    self.timer = setTimeout(self.reload, Math.max(pause_ms, document.hidden ? HIDDEN_MS : 0))
     changed()
   }
   self.get = params => {
@@ -96,6 +112,17 @@ export function dropUnused() {
 }
 
 export const reloadAll = () => resources.forEach(one => one.reload())
+
+const isOld = ({ fault, receivedAt }) => Boolean(fault) || Date.now() - receivedAt > LIVE_MS
+
+/** Whether `state.now` is the present state of the cluster. Otherwise no view may show anything as healthy. */
+export const isCurrent = () => !isOld(state)
+
+/** If the page shows anything that is not live, returns when the oldest such data was received. Call it after the views. */
+export function oldSince() {
+  const times = [state, ...resources.filter(one => one.isUsed && one.reply)].filter(isOld).map(one => one.receivedAt)
+  return times.length > 0 ? Math.min(...times) : null
+}
 
 // ---------------------------------------------------------------------------------------------------------- the whole state --
 
@@ -133,12 +160,15 @@ export async function refresh() {
   clearTimeout(timer)
   try {
     state.now = addRates(await query('now', { period: state.period, selected: state.selected }))
+    if (state.fault) reloadAll()
     state.receivedAt = Date.now()
     state.fault = null
+    rememberKey()
     renewChildren()
     renewPulse()
   } catch (error) {
-    state.fault = error.message
+    state.fault = error
+    again ||= !error.isRefusal && !document.hidden
   }
   refreshing = false
   changed()
@@ -160,46 +190,40 @@ function refreshSoon() {
   clearTimeout(timer)
   timer = setTimeout(refresh, Math.max(0, Math.min(SOON_MS, state.receivedAt + SOON_MS - Date.now())))
 }
-document.addEventListener('visibilitychange', () => { if (!document.hidden) refresh() })
+
+document.addEventListener('visibilitychange', () => {
+  if (document.hidden) return
+  changed() // the data may have become old meanwhile
+  refresh()
+  reloadAll()
+})
 
 // ------------------------------------------------------------------------------------------------------------------ events --
 
 let retry_ms = 500
 
-async function loadEvents() {
+async function loadEvents(socket) {
   try {
     state.events = joined([], list((await query('events')).rows))
     state.fresh = 0
+    state.live = socket.readyState === WebSocket.OPEN
+    retry_ms = 500
     changed()
-  } catch { /* retried when the WebSocket reconnects */ }
+  } catch {
+    socket.close() // the next connection tries again
+  }
 }
 
-const MANY = /^[\d,]+ children /
-
-/** True if `row` continues the group `last`, as `c-7 moved from box-2 to box-1` continues `12 children moved from box-2`. */
-function goesOn(last, row) {
-  if (!last || last.count === 1 || last.type !== row.type) return false
-  const supervisor = row.count === 1 && row.path ? row.path.replace(/\/[^/]*$/, '') : row.subject
-  return last.subject === supervisor && row.text.replace(MANY, '').startsWith(last.text.replace(MANY, ''))
-}
-
-/** Extracts the reason from `restart 3 on box-1: killed` or `restarted 2 times: killed`. */
-const causeOf = row => /^restart.*?: (.*)/.exec(row.text)?.[1]
-
-/** Appends rows to the events. A mass start, a mass move or a crash loop arrives in many batches, and is merged into one row. */
+/** Appends rows to the events. If a mass move or a crash loop spans several batches, the node sends its row again with the totals. */
 function joined(events, rows) {
   const all = events.slice()
   for (const row of rows) {
-    const last = all.at(-1)
-    if (goesOn(last, row)) {
-      const count = last.count + row.count
-      all[all.length - 1] = { ...last, at: row.at, count, text: `${plural(count, 'child', 'children')} ${last.text.replace(MANY, '')}` }
-    } else if (row.type === 'supervisor_started' && last?.type === row.type && row.at - last.at < TOGETHER_MS) {
-      const count = last.count + row.count
-      all[all.length - 1] = { ...last, at: row.at, count, subject: plural(count, 'supervisor') }
-    } else if (row.type === 'child_restarted' && last?.type === row.type && last.subject === row.subject && causeOf(last) && causeOf(last) === causeOf(row)) {
-      const count = last.count + row.count
-      all[all.length - 1] = { ...last, at: row.at, count, path: row.subject, text: `restarted ${plural(count, 'time')}: ${causeOf(row)}` }
+    const last = all.at(-1), isAlike = last?.type === row.type
+    if (isAlike && row.is_continued && last.since === row.since) {
+      all[all.length - 1] = { ...row, id: last.id }
+    } else if (isAlike && row.type === 'supervisor_started' && row.at - last.at < TOGETHER_MS) {
+      const paths = (last.paths ?? new Set([last.subject])).add(row.subject)
+      all[all.length - 1] = { ...last, at: row.at, count: last.count + 1, paths, subject: paths.size > 1 ? plural(paths.size, 'supervisor') : row.subject }
     } else {
       all.push(row)
     }
@@ -224,13 +248,15 @@ function take({ rows, starts, sleeps, exits }) {
 export function follow() {
   const socket = new WebSocket(new URL(`live?key=${key}`, location.href.replace(/^http/, 'ws').replace(/#.*/, '')))
   socket.onopen = () => {
-    state.live = true
-    retry_ms = 500
-    loadEvents()
+    loadEvents(socket)
     refresh()
   }
   socket.onmessage = message => take(JSON.parse(message.data))
   socket.onclose = () => {
+    if (state.live) { // this is the first sign of a lost node, and the poll confirms or clears it
+      state.fault = new Error('the connection to the node has ended')
+      refresh()
+    }
     state.live = false
     changed()
     setTimeout(follow, retry_ms)

@@ -6,10 +6,13 @@ const SVG = new Set(['svg', 'path', 'rect', 'line', 'text', 'g', 'title'])
 // The characters with which a client's text could reorder or hide the text around it, as in core/base/utf8.h.
 const CONTROLS = /[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g
 
+const BYTES = /[\u{10ff80}-\u{10ffff}]/gu // these stand for bytes that are not UTF-8; see bytes.lua
+
 const MOST_CHARACTERS = 100000 // of one text; the node cuts the values of entities much shorter
 
 const cut = text => text.length > MOST_CHARACTERS ? `${text.slice(0, MOST_CHARACTERS)}...` : text
 const printable = text => cut(String(text)).replace(CONTROLS, c => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`)
+  .replace(BYTES, c => `\\x${c.codePointAt(0).toString(16).slice(-2)}`)
 
 /** Describes an element. `key` identifies it among its siblings, `style` is an object, and `on...` are event handlers. */
 export function h(tag, props, ...children) {
@@ -56,7 +59,7 @@ const isAlike = (node, item) => typeof item !== 'object' ? node.nodeType === 3
   : node.described !== undefined && node.described.tag === item.tag && node.described.props.key === item.props.key
 
 /** Updates the children of `parent` to match the descriptions. */
-export function show(parent, items) {
+function show(parent, items) {
   const keyed = new Map()
   for (const node of parent.childNodes) if (node.described?.props.key !== undefined) keyed.set(node.described.props.key, node)
   let next = parent.firstChild
@@ -73,4 +76,16 @@ export function show(parent, items) {
     next = next.nextSibling
     gone.remove()
   }
+}
+
+/**
+ * Like `show`, but restores the focus of an element that was moved. If a button of a group is removed or disabled, the focus
+ * goes to the group's `data-default` or its first button, and waits on the group itself while none is enabled.
+ */
+export function showKeepingFocus(parent, items) {
+  const focused = document.activeElement, group = focused.closest('[role=group][tabindex]')
+  show(parent, items)
+  const isUsable = focused.isConnected && !focused.disabled && focused !== group
+  const next = isUsable ? focused : group?.querySelector('[data-default]') ?? group?.querySelector('button:enabled') ?? group
+  if (next !== document.activeElement) next?.focus({ preventScroll: true })
 }

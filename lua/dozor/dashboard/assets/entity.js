@@ -5,7 +5,7 @@ import { bytes, clock, duration, idOf, list, number, plural, rootOf, short, span
 import { changed, resource, state } from './data.js'
 import { actionBar, workflowOffer } from './actions.js'
 import { card, empty, loading, pager, pill, sign, traceLink, whyLink } from './parts.js'
-import { childOffers, facts, pastOf, savedState } from './why.js'
+import { childOffers, departed, facts, pastOf, savedState } from './why.js'
 
 const about = resource('why', 3000)
 const history = resource('history', 3000)
@@ -135,6 +135,7 @@ export function entity(route) {
   const status = workflow ? workflow.is_stuck ? 'stuck' : workflow.status : found?.child?.status
   const title = h('header', { class: 'page-title' }, h('h1', {}, whyLink(rootOf(path), idOf(rootOf(path))), h('span', { class: 'dim' }, ' / '), h('bdi', {}, idOf(path))), status && pill(status),
     found?.child && actionBar(path, offersFor(found)))
+  if (found?.events) return h('div', { key: 'entity' }, title, h('div', { class: 'stack' }, departed(found, path)))
   if (!found?.child) return h('div', { key: 'entity' }, title, reply || fault ? empty(reply?.text || fault || 'This child no longer exists.') : loading())
   const saved = reply.saved, { lastCrash, others } = pastOf(found)
   return h('div', { key: 'entity' }, title,

@@ -6,6 +6,7 @@ export const plural = (count, one, many = one + 's') => `${number(count)} ${coun
 export const perSecond = rate => rate === 0 || rate >= 10 ? number(rate) : rate >= 0.1 ? rate.toFixed(1) : '< 0.1'
 /** An empty Lua table may arrive as an object. */
 export const list = value => Array.isArray(value) ? value : Object.values(value || {})
+export const capital = text => text[0].toUpperCase() + text.slice(1)
 export const short = node => String(node ?? '').replace(/@.*/, '')
 
 /** The first segment of a path, and the id that its last segment stands for; see runtime/path.lua. */

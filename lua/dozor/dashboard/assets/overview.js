@@ -2,8 +2,8 @@
 
 import { h } from './dom.js'
 import { bytes, clock, duration, idOf, labelOf, list, number, perSecond, plural, rootOf, short, span } from './format.js'
-import { childrenOf, forgetChildren, setPeriod, state } from './data.js'
-import { childSign, empty, isSerious, link, loading, longList, nodeMark, problemNote, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
+import { childrenOf, forgetChildren, isCurrent, setPeriod, state } from './data.js'
+import { childSign, crashNote, empty, isSerious, link, loading, longList, nodeMark, problemNote, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
 import { BRIEF_MS, workTable } from './work.js'
 
 // --------------------------------------------------------------------------------------------------------------- problems --
@@ -20,7 +20,7 @@ function problemRow({ code, severity, subject, cause, since, command, path }) {
 }
 
 const problemList = problems => problems.length > 0 ? h('ul', { class: 'findings' }, problems.map(problemRow))
-  : h('p', { class: 'calm' }, sign('healthy'), 'Nothing needs your attention.')
+  : isCurrent() && h('p', { class: 'calm' }, sign('healthy'), 'Nothing needs your attention.')
 
 function queueSection({ count, failing, oldest_ms, is_partial }) {
   const bound = is_partial ? 'at least ' : ''
@@ -69,9 +69,6 @@ function counts({ by_status, shared, restarts, work }) {
     work.failed > 0 && `${number(work.failed)} failed`, work.oldest_ms >= BRIEF_MS && `oldest unfinished ${span(work.oldest_ms)}`].filter(Boolean)
   return parts.length > 0 && h('small', { class: 'note' }, parts.join(' · '))
 }
-
-const crashNote = (crash, whose = '') => h('small', { class: 'note crash', title: crash.reason },
-  `last crash ${clock(crash.at)}${whose}: ${crash.reason}`)
 
 /** A child with its problems and its last crash. */
 function childRow(tree, child, key = child.id) {

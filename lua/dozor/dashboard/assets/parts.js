@@ -1,8 +1,8 @@
 // parts.js - components that the views share: status icons, bars and virtualized lists.
 
 import { h } from './dom.js'
-import { list, number, plural, rootOf, short } from './format.js'
-import { changed, state } from './data.js'
+import { clock, list, number, plural, rootOf, short } from './format.js'
+import { changed, isCurrent, state } from './data.js'
 
 /** The colour class and SVG path of each icon. The shapes differ too, so that no state is shown by colour alone. */
 const SIGNS = {
@@ -26,14 +26,18 @@ const OF_STATE = {
   note: 'note', restarted: 'again',
   done: 'fine', failed: 'bad', stuck: 'turn', waiting: 'clock', paused: 'stop', cancelled: 'stop', blocked: 'wait', signal: 'move', 'not started': 'sleep',
   running: 'fine', starting: 'start', restarting: 'turn', stopping: 'stop', stopped: 'stop', pending: 'wait',
-  sleeping: 'sleep', absent: 'sleep', failing: 'bad', missing: 'wait', unreachable: 'bad', unknown: 'warn',
+  sleeping: 'sleep', absent: 'sleep', failing: 'bad', missing: 'wait', unreachable: 'bad', unknown: 'warn', gone: 'bad',
   node_up: 'fine', node_down: 'bad', supervisor_started: 'start', supervisor_stopped: 'stop', child_started: 'start', child_stopped: 'stop',
   child_restarted: 'turn', child_migrated: 'move', child_pending: 'wait', process_crashed: 'bad', mailbox_overflow: 'warn',
   child_overloaded: 'warn',
   long_turn: 'warn', worker_stuck: 'bad', store_unavailable: 'bad', operator: 'hand'
 }
 
-const signOf = status => SIGNS[Object.hasOwn(OF_STATE, status) ? OF_STATE[status] : 'warn']
+/** Nothing is green while the data is old. */
+function signOf(status) {
+  const known = SIGNS[Object.hasOwn(OF_STATE, status) ? OF_STATE[status] : 'warn']
+  return known[0] === 'ok' && !isCurrent() ? ['dim', 'M4 8h8'] : known
+}
 
 export function sign(status) {
   const [kind, path] = signOf(status)
@@ -43,13 +47,16 @@ export function sign(status) {
 export const pill = status => h('span', { class: `pill ${signOf(status)[0]}` }, status)
 
 /** The problems of `path`, and those of anything below it. Both lists begin with the worst. */
-export const problemsOf = path => list(state.now.problems).filter(problem => problem.path === path)
+export const problemsOf = path => list(state.now.problems).filter(problem => problem.path === path || list(problem.children).includes(path))
 export const problemsBelow = path => list(state.now.problems).filter(problem => problem.path?.startsWith(`${path}/`))
 export const isSerious = problem => problem.severity !== 'info'
 
 export const problemNote = ({ severity, code, cause }) => h('small', { class: `note ${severity}`, title: cause }, h('b', {}, `${code}:`), ` ${cause}`)
 
-/** The icon of a child. Only one that has no problem, and has never restarted, gets a tick. */
+export const crashNote = (crash, whose = '') => h('small', { class: 'note crash', title: crash.reason },
+  `last crash ${clock(crash.at)}${whose}: ${crash.reason}`)
+
+/** The icon of a child. Only one that has no problem, no crash and no restart gets a tick. */
 export function childSign(path, { status, restarts, last_crash }) {
   const [worst] = problemsOf(path)
   if (worst && isSerious(worst)) return sign(worst.severity)
@@ -114,7 +121,7 @@ export function pager() {
       return cursors.at(-1)
     },
     buttons: (after, back, forth) => (after || cursors.length > 0) &&
-      h('div', { key: 'pager', class: 'pager' }, button(back, cursors.length > 0 && cursors.slice(0, -1)), button(forth, after && [...cursors, after]))
+      h('div', { key: 'pager', class: 'pager', role: 'group', tabindex: -1 }, button(back, cursors.length > 0 && cursors.slice(0, -1)), button(forth, after && [...cursors, after]))
   }
 }
 

@@ -14,13 +14,16 @@ const about = resource('why', 3000)
 
 const WHAT = { child_restarted: 'exited', child_stopped: 'stopped', child_pending: 'is pending' }
 
+const traceback = text => typeof text === 'string' && text !== '' &&
+  h('details', {}, h('summary', {}, 'traceback'), h('pre', {}, text.replace(/^stack traceback:\n/, '').replace(/^\t/gm, '')))
+
 function crashOf(crash) {
   const line = /\n\t[^[\n][^:\n]*:(\d+):/.exec(crash.traceback)?.[1] || '' // the line number of `source`
   return [
     crash.source && h('pre', { class: 'source' }, h('span', { class: 'at' }, line), crash.source.trim()),
     crash.message && h('p', { class: 'message' }, 'message ', h('code', {}, crash.message)),
     crash.trace_id && h('p', {}, traceLink(crash.trace_id)),
-    crash.traceback && h('details', {}, h('summary', {}, 'traceback'), h('pre', {}, crash.traceback.replace(/^stack traceback:\n/, '').replace(/^\t/gm, '')))]
+    traceback(crash.traceback)]
 }
 
 const restart = child => h('li', { key: child.path }, sign('child_restarted'), h('div', {},
@@ -69,7 +72,7 @@ export function facts(found, info, others) {
     if (child.retry_in_ms) add('next attempt', `in ${duration(child.retry_in_ms)}`)
     if (child.node) add(child.pid || found.placement?.is_claimed ? 'node' : 'last node', nodeMark(child.node), short(child.node))
     add('restarts', number(child.restarts))
-    if (child.status === 'restarting' && child.last_exit) add('last exit', reason(child.last_exit))
+    if (child.status === 'restarting' && child.last_exit) add('last exit', reason(child.last_exit), traceback(child.last_exit.traceback))
     if (child.status !== 'running' && child.last_failure) add('last attempt', reason(child.last_failure.code === 'child_start_failed' && child.last_failure.cause || child.last_failure))
     if (child.status !== 'running' && child.last_failure?.nodes) add('each node', child.last_failure.nodes.split('; ').map(result => h('p', {}, result)))
   }
@@ -109,15 +112,16 @@ export function pastOf(found) {
 }
 
 /** Renders the panel for a target that no longer exists. A supervisor that gave up gets a start button. */
-function departed(found, target) {
+export function departed(found, target) {
   const { ended } = found
-  const events = list(found.events).slice(-20).reverse()
+  const past = list(found.past).map(one => ({ ...one, child: one.event.child_id }))
   return [
     h('p', {}, ended ? `Supervisor ${ended.path} ${ended.gave_up ? 'gave up' : 'exited'} at ${clock(ended.at)}: ${reason(ended.reason?.cause ?? ended.reason)}` : 'This process no longer exists.'),
+    !past.some(one => one.crash) && traceback(ended?.reason?.cause?.traceback), // crash reports are rate-limited
+    h('p', {}, link({ log: target }, { class: 'go' }, 'related log lines')),
     ended?.again && target === ended.path && actionBar(target, [childOffer('start', target)]),
     h('h3', {}, 'History'),
-    events.length === 0 ? h('p', { class: 'empty' }, 'No events recorded.')
-      : h('ol', { class: 'past' }, events.map((event, i) => run({ type: event.type, event, child: event.child_id, reason: reason(event.reason ?? event.cause), count: 1 }, i)))]
+    past.length === 0 ? h('p', { class: 'empty' }, 'No events recorded.') : h('ol', { class: 'past' }, past.map(run))]
 }
 
 function contents({ reply, fault }, target) {
@@ -133,7 +137,7 @@ function contents({ reply, fault }, target) {
     list(state.now.work).some(entry => entry.path === found.path && (entry.timing || found.shared?.sleeping > 0)) &&
       h('p', { class: 'below' }, link({ supervisor: found.path }, { class: 'go' }, 'Saved states and timings')),
     restarted.length > 0 && [h('h3', {}, 'Recent restarts'), h('ol', { class: 'past' }, restarted.map(restart))],
-    parts.length > 0 && [h('h3', {}, 'Crashes of connections and helpers'), h('ol', { class: 'past' }, parts.map(partCrashes))],
+    parts.length > 0 && [h('h3', {}, 'Crashes of members, connections and helpers'), h('ol', { class: 'past' }, parts.map(partCrashes))],
     others && [h('h3', {}, 'Exits and moves'), others]]
 }
 

@@ -4,9 +4,9 @@ import { h } from './dom.js'
 import { clock, duration, idOf, list, number, perSecond, plural, span } from './format.js'
 import { resource, state } from './data.js'
 import { actionBar, bulkOffer } from './actions.js'
-import { card, empty, hashOf, isSerious, link, loading, pager, pill, problemsBelow, problemsOf, sign, tableRow, whyLink } from './parts.js'
+import { card, childSign, crashNote, empty, hashOf, isSerious, link, loading, pager, pill, problemNote, problemsBelow, problemsOf, sign, tableRow, whyLink } from './parts.js'
 
-const entities = resource('entities') // never polled, because a list may need a scan
+const entities = resource('entities')
 const summary = resource('workflows')
 const timings = resource('timings', 3000)
 const results = resource('search')
@@ -155,6 +155,10 @@ export function routeOfSearch(text) {
   return where && hasCondition(where) ? { supervisor: entry.path, where } : { search: text }
 }
 
+const resultRow = child => h('li', { key: child.path }, whyLink(child.path, childSign(child.path, child), h('b', {}, child.path),
+  h('span', { class: 'text dim' }, child.status, child.restarts > 0 && `, restarted ${plural(child.restarts, 'time')}`,
+    problemsOf(child.path).map(problemNote), child.last_crash && crashNote(child.last_crash))))
+
 export function search({ search: text }) {
   const { reply, fault } = results.get({ text })
   const found = list(reply?.found)
@@ -163,7 +167,7 @@ export function search({ search: text }) {
   const queries = hasCondition(text) ? list(state.now.work) : []
   return h('div', { key: 'search', class: 'stack' }, h('header', { class: 'page-title' }, h('h1', {}, 'Search')),
     !reply ? fault ? empty(fault) : loading()
-      : found.length > 0 ? h('ul', { class: 'findings' }, found.map(({ path, status }) => h('li', {}, whyLink(path, sign(status), h('b', {}, path), h('span', { class: 'text dim' }, status)))))
+      : found.length > 0 ? h('ul', { class: 'findings' }, found.map(resultRow))
         : queries.length === 0 && empty(reply.text ?? ['Nothing has the id ', h('b', {}, text), '. To search by state, enter a supervisor and conditions, such as: orders status=held']),
     queries.length > 0 && [h('h2', {}, 'Search with these conditions in'),
       h('ul', { class: 'findings' }, queries.map(({ path }) => row({ supervisor: path, where: text }, h('b', {}, idOf(path)), h('code', { class: 'text dim' }, text))))])

@@ -54,8 +54,10 @@ local function random_form()
       part.name, part.content_type = random_text({ "a", '"', "\\", "/", "; name=", "\255", "%" }, 6), "a/b; c=d"
       head = ('%s; filename="%s"\r\ncontent-type: a/b; c=d'):format(head, (part.name:gsub('"', "%%22")))
     end
+    local has_body = math.random(4) > 1
+    if not has_body then part.body = "" end
     parts[i] = part
-    body = body .. pick { "", " \t" } .. "\r\n" .. head .. "\r\n\r\n" .. part.body .. delimiter
+    body = body .. pick { "", " \t" } .. "\r\n" .. head .. "\r\n" .. (has_body and "\r\n" .. part.body or "") .. delimiter
   end
   return body .. "--", boundary, parts
 end
@@ -94,6 +96,7 @@ describe("a form", function()
       [with_head(named .. "\r\nContent-Transfer-Encoding: BASE64")] = "Content-Transfer-Encoding",
       [with_head(named .. (" "):rep(20000))] = "16 KiB of headers",
       [("x"):rep(20000) .. "\r\n" .. with_head(named)] = "before its first boundary",
+      ["--b\r\n" .. named .. "\r\n" .. with_head(named)] = "without an empty line",
       ["--bx\r\n" .. named .. "\r\n\r\n\r\n--b--"] = "contains its boundary",
     } do
       contains(raises("invalid_input", parse, body, "b").message, reason)

@@ -133,12 +133,15 @@ local function read_until(input, marker, what)
   return text
 end
 
---- True if the boundary that has just been skipped is the last one.
-local function is_at_end(input)
-  while #input.text - input.at < 1 do
+--- Skips the text if it comes next, and returns whether it has. The form must have that many bytes left.
+local function skip(input, text)
+  while #input.text - input.at + 1 < #text do
     read_more(input)
   end
-  return input.text:sub(input.at, input.at + 1) == "--"
+
+  local is_next = input.text:sub(input.at, input.at + #text - 1) == text
+  if is_next then input.at = input.at + #text end
+  return is_next
 end
 
 --- Reads a whole form. Calls `on_part` for each part, and the function that it returns for each piece of that
@@ -151,9 +154,13 @@ function M.parse(read, boundary, on_part)
   local input, delimiter = { read = read, text = "\r\n", at = 1 }, "\r\n--" .. boundary
   read_until(input, delimiter, "text before its first boundary")
 
-  while not is_at_end(input) do
-    local part = part_of(read_until(input, "\r\n\r\n", "headers in one part"))
-    pass_until(input, delimiter, on_part(part))
+  while not skip(input, "--") do
+    local head = read_until(input, "\r\n\r\n", "headers in one part")
+    if head:find(delimiter, 1, true) then refuse "has a part without an empty line after its headers" end
+
+    -- If a part has no body, the line break of the empty line is also that of the delimiter.
+    local take = on_part(part_of(head))
+    if not skip(input, "--" .. boundary) then pass_until(input, delimiter, take) end
   end
 
   repeat

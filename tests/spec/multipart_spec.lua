@@ -48,7 +48,7 @@ local function random_form()
   local body = pick { "", "a preamble\r\n" } .. "--" .. boundary
 
   for i = 1, math.random(0, 5) do
-    local part = { field = random_text({ "a", "[]", " ", "č", ";", "=" }, 4), body = random_content(delimiter) }
+    local part = { field = random_text({ "a", "[]", " ", "č", ";", "=", "\\" }, 4), body = random_content(delimiter) }
     local head = ('Content-Disposition: form-data; name="%s"'):format(part.field)
     if math.random(2) == 1 then
       part.name, part.content_type = random_text({ "a", '"', "\\", "/", "; name=", "\255", "%" }, 6), "a/b; c=d"
@@ -81,6 +81,10 @@ describe("a form", function()
       ['FileName="a %22b%22.txt"'] = 'a "b".txt',
       ['filename="a \\"b\\".txt"'] = 'a "b".txt',
       ['filename="C:\\dir\\"'] = "C:\\dir\\",
+      ['filename="C:\\dir\\"; size=1'] = "C:\\dir\\",
+      ['filename="C:\\dir\\"; other="a"'] = "C:\\dir\\",
+      ['filename="a\\"; b.txt"'] = 'a"; b.txt',
+      ['filename="a\\"; b=c.txt"'] = 'a"; b=c.txt',
       ["filename=\"x\"; filename*=utf-8''%C4%8D.txt"] = "č.txt",
     } do
       local parts = parse(with_head("Content-Disposition: form-data; name=f; " .. parameter), "b")

@@ -17,9 +17,26 @@ local function refuse(problem) error({ code = "invalid_input", message = "the fo
 
 -- ------------------------------------------------------------------------------------------------ headers --
 
---- Returns the parameters of a header's value, by lower-case name. Browsers write a quote as %22 and leave a
---- backslash as it is, whereas some libraries write a quote as \". A quote therefore ends a value only if the
---- parameter ends there too.
+--- True if another parameter, or nothing more, follows the semicolon at this position.
+local function is_between_parameters(value, at)
+  local from = value:match("^;[ \t]*[%w*-]+=()", at)
+  if not from then return value:find("^[; \t]*$", at) end
+  return value:find('^"', from) or value:find('^[^";]*;', from)
+end
+
+--- Returns the positions of the quote that ends a quoted value, and of the semicolon after it. Browsers write
+--- a quote as %22 and leave a backslash as it is, whereas some libraries write a quote as \". A quote after a
+--- backslash therefore ends a value only if the parameter ends there too.
+local function find_closing_quote(value, from)
+  local quote, stop = value:find('"[ \t]*;', from)
+  if not quote then refuse "has a header with an unclosed quote" end
+
+  local is_escaped = value:sub(quote - 1, quote - 1) == "\\" and not is_between_parameters(value, stop)
+  if is_escaped then return find_closing_quote(value, stop) end
+  return quote, stop
+end
+
+--- Returns the parameters of a header's value, by lower-case name.
 ---@param value string
 ---@return table<string, string>
 local function parameters_of(value)
@@ -28,8 +45,7 @@ local function parameters_of(value)
   while at and at < #value do
     local name, from = value:match("^;[ \t]*([%w*-]+)=()", at)
     if name and value:sub(from, from) == '"' then
-      local quote, stop = value:find('"[ \t]*;', from + 1)
-      if not quote then refuse "has a header with an unclosed quote" end
+      local quote, stop = find_closing_quote(value, from + 1)
       parameters[name:lower()] = value:sub(from + 1, quote - 1):gsub('\\"', '"'):gsub("%%22", '"')
       at = stop
     else

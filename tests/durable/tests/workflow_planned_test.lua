@@ -226,6 +226,55 @@ test("an update that no command has begun may cut off a call, also one of the at
   expect_excused(job, function(round) S.update("local", spec(round + 1)) end)
 end)
 
+local WRAPPERS = {
+  ["as it is"] = function(err) return err end,
+  ["as a reason"] = function(err) return { code = "call_failed", reason = err } end,
+  ["as a cause"] = function(err) return { code = "child_start_failed", cause = err } end,
+}
+
+for name, wrap in pairs(WRAPPERS) do
+  test("the error of an earlier operation counts if it is raised again " .. name, function()
+    start_remote_pool(1)
+    local saved
+    local job = start_job(2, function(ms)
+      saved = saved or select(2, pcall(call_pool, ms))
+      error(wrap(saved))
+    end)
+    await_attempts(job, 1)
+    run("restart", "workers/pool")
+    test.equal({ error_code(), saved.is_planned }, { "step_failed", true })
+    assert(#job.keys > 2)
+  end)
+end
+
+test("a cancellation takes effect although an entity has saved an interruption as its reply", function()
+  start_remote_pool(1)
+  local function relay(ms, state, from)
+    state.calls = state.calls + 1
+    return dozor.reply_error(from, (select(2, pcall(call_pool, ms))))
+  end
+  local behavior = { durable = { "calls" }, init = function() return { calls = 0 } end, handle_call = relay }
+  W.start_shared("documents", behavior, { keep_ids_ms = W.DAY_MS })
+
+  local job = start_job(100, function(ms)
+    return dozor.call(dozor.address("documents", "1"), ms, { id = "once", timeout_ms = "infinity" })
+  end)
+  await_attempts(job, 1)
+  run("restart", "workers/pool")
+  W.ref():cancel()
+  test.equal(W.ended().workflow.status, "cancelled")
+end)
+
+test("a handover that is not registered as an operation may cut off a call", function()
+  local child = { id = "converter", name = "converter", behavior = "converter" }
+  local supervisor = S.start { children = { child } }
+  expect_excused(start_job(2, function(ms) return dozor.call("converter", ms, "infinity") end), function()
+    handover.prepare { supervisor = supervisor, ids = { "converter" }, deadline = dozor.now() + 1000 }
+    S.terminate_child(supervisor, "converter")
+    S.start_child(supervisor, child)
+  end)
+end)
+
 test("a name may be missing for longer than its calls wait, while a command restarts its group", function()
   local models = { id = "models", behavior = "converter", args = { 20000 }, start_timeout_ms = 60000 }
   local named = { id = "converter", name = "converter", behavior = "converter" }

@@ -181,6 +181,14 @@ for call_name, call in pairs(CALLS) do
     end)
   end
 
+  test("restart --members waits for " .. call_name, function()
+    start_remote_pool(1)
+    local job = start_job(2, function() return call(20000) end)
+    await_attempts(job, 1)
+    run("restart", "workers/pool", "--members")
+    test.equal({ W.ended().workflow.status, #job.keys }, { "done", 1 })
+  end)
+
   test("a kill of the pool counts, during " .. call_name, function()
     start_remote_pool(1)
     local job = start_job(2, call)
@@ -292,6 +300,17 @@ end)
 test("a name that is missing counts while no operation is in progress", function()
   local job = start_job(2, function() return dozor.call("nobody", 0) end)
   test.equal({ error_code(), #job.keys }, { "step_failed", 2 })
+end)
+
+test("a name that is missing counts while restart --members waits", function()
+  start_remote_pool(1)
+  dozor.spawn(function() pcall(call_pool, HOUR_MS) end)
+  dozor.sleep(500)
+  local restart = dozor.spawn(command, { "restart", "workers/pool", "--members" })
+  dozor.sleep(2000)
+
+  local job = start_job(2, function() return dozor.call("nobody", 0) end)
+  test.equal({ error_code(), #job.keys, dozor.alive(restart) }, { "step_failed", 2, true })
 end)
 
 -- The node is starting

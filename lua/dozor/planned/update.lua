@@ -11,6 +11,7 @@
 local core = require "dozor.core"
 local errors = require "dozor.runtime.errors"
 local missed_saves = require "dozor.planned.missed_saves"
+local ongoing = require "dozor.planned.ongoing"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local core_request = require "dozor.runtime.request"
@@ -452,6 +453,19 @@ function M.serve()
   process.reply(call.from, { ok = ok, result = result })
 end
 
+--- Makes a `supervisor.update` that stops children a planned operation on all nodes, until the calling
+--- process exits. Call this function within `apart`. Waits for at most a second.
+---@param changes dozor.planned.Change[]
+---@param caller dozor.Pid the process on this worker that has asked for the update
+function M.announce(changes, caller)
+  -- A step whose own update fails would otherwise excuse each of its attempts.
+  if core_request.attempts[caller] then return end
+
+  for _, change in ipairs(changes) do
+    if change.action == "restart" or change.action == "stop" then return ongoing.begin() end
+  end
+end
+
 --- Updates a supervisor process, and waits for the outcome. Raises the errors of `supervisor.update`.
 ---@param sup dozor.Dest
 ---@param options dozor.planned.Update
@@ -466,7 +480,11 @@ function M.request(sup, options, watch)
   if options.dry_run then return changes end
 
   M.check_caller(changes, core.own_path())
-  direct_on_its_node(sup, options, kinds, watch)
+  local caller = core.self()
+  M.apart(function()
+    if not options.reload then M.announce(changes, caller) end
+    direct_on_its_node(sup, options, kinds, watch)
+  end)
   return changes
 end
 

@@ -160,11 +160,14 @@ end
 ---@param spec_name? string the name under which the spec is registered
 function M.run(name, spec, spec_name)
   local context, own_path = new_context(name, { spec = spec, spec_name = spec_name }), core.own_path()
+  local caller = core.self()
   context.is_public = true
   run_serialized(context, function()
     context.reload = core.self()
     local kinds = {}
-    update.check_caller(plan(context, kinds), own_path)
+    local changes = plan(context, kinds)
+    update.check_caller(changes, own_path)
+    update.announce(changes, caller)
     update.direct(target_of(context), context, kinds)
   end)
 end

@@ -234,6 +234,34 @@ test("an update that no command has begun may cut off a call, also one of the at
   expect_excused(job, function(round) S.update("local", spec(round + 1)) end)
 end)
 
+for _, start in ipairs { "start", "start_shared" } do
+  test(("an update from code may cut off a call to a lent member, after %s"):format(start), function()
+    local function spec(size)
+      local child = { id = "pool", name = "pool", behavior = "pool", args = { { behavior = "converter", size = size } } }
+      return { name = "workers", children = { child } }
+    end
+    S[start](spec(1))
+
+    local job = start_job(2, function(ms)
+      return dozor.pool.with("pool", function(member) return dozor.call(member, ms, "infinity") end, "infinity")
+    end)
+    expect_excused(job, function(round) S.update("workers", spec(round + 1)) end)
+  end)
+end
+
+test("a step's own update does not excuse it", function()
+  local function spec(ms) return { name = "local", children = { { id = "c", behavior = "converter", args = { ms } } } } end
+  S.start(spec(0))
+
+  local count = 0
+  local job = start_job(2, function()
+    count = count + 1
+    S.update("local", spec(count))
+    return dozor.call("nobody", 0)
+  end)
+  test.equal({ error_code(), #job.keys }, { "step_failed", 2 })
+end)
+
 local WRAPPERS = {
   ["as it is"] = function(err) return err end,
   ["as a reason"] = function(err) return { code = "call_failed", reason = err } end,

@@ -30,6 +30,7 @@ local MISUSES = util.set_of { "bad_argument", "bad_message", "unhandled_call" }
 ---@field pid dozor.Pid
 ---@field began number on the clock of `core.now`
 ---@field is_early boolean it has begun during the node's start, and is not the only attempt
+---@field has_waiter fun(): boolean whether a caller or a parent is waiting for the workflow
 ---@field works? dozor.durable.Work[] see durable/repeats.lua
 ---@field outcome? dozor.workflow.Outcome
 ---@field bug? table the attempt has used `flow`
@@ -90,7 +91,8 @@ local function judge(attempt, outcome)
 
   if interruptions.is_planned(err, attempt.began) then
     outcome.verdict = "interrupted"
-  elseif attempt.is_early then
+  elseif attempt.is_early and (interruptions.is_unavailable(err) or not attempt.has_waiter()) then
+    -- The start may itself be waiting for the workflow, and would never end if every failure were excused.
     outcome.verdict = "early"
   end
   return outcome
@@ -205,10 +207,12 @@ end
 ---@param command dozor.workflow.Command
 ---@param task dozor.workflow.Task
 ---@param key string
+---@param has_waiter fun(): boolean
 ---@return dozor.workflow.Attempt
-function M.start(command, task, key)
+function M.start(command, task, key, has_waiter)
   local attempt = { name = command.name, command = command, workflow = core.own_path(), key = key }
   attempt.began = core.now()
+  attempt.has_waiter = has_waiter
   attempt.is_early = command.max_attempts ~= 1 and ongoing.is_starting()
 
   local function body()

@@ -170,7 +170,17 @@ function perform.append(turn, row)
 end
 
 function perform.attempt(turn, task, command, key)
-  turn.runtime.attempts[task.index] = attempts.start(command, task, key)
+  local runtime, has_parent = turn.runtime, turn.workflow.parent ~= nil
+
+  -- A caller with `after` only watches.
+  local function has_waiter()
+    for _, caller in ipairs(runtime.callers) do
+      if not caller.after then return true end
+    end
+    return has_parent
+  end
+
+  runtime.attempts[task.index] = attempts.start(command, task, key, has_waiter)
 end
 
 function perform.kill_attempts(turn)

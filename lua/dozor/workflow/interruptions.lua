@@ -48,4 +48,14 @@ function M.is_planned(err, began)
   return M.is_planned(err.reason, began) -- the callee may have crashed because its own call was cut off
 end
 
+--- Whether an error says that the callee is missing or does not answer, as one that has yet to start.
+---@param err any
+---@return boolean
+function M.is_unavailable(err)
+  if type(err) ~= "table" then return false end
+  if err.code == "child_start_failed" then return M.is_unavailable(err.cause) end
+  if err.code == "call_failed" then return M.is_unavailable(err.reason) end
+  return IS_ABSENT[err.code] or err.code == "timeout"
+end
+
 return M

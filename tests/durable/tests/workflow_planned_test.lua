@@ -343,20 +343,22 @@ end)
 
 -- The node is starting
 
---- Starts a job while the node starts its config's supervisor, whose converter is up after 20 s.
-local function start_job_early(max_attempts, work)
-  local models = { id = "models", behavior = "converter", args = { 20000 }, start_timeout_ms = 60000 }
-  local children = { models, { id = "converter", name = "converter", behavior = "converter" } }
+local function start_node_with(children)
   local entries = start_order.entries_of { own_supervisors = { { children = children } } }
   entries[1].key = dozor.unique_id()
   start_order.set_entries(entries)
+  assert(start_order.run(S, false))
+end
 
+--- Starts a job while the node starts its config's supervisor, whose converter is up after 20 s.
+local function start_job_early(max_attempts, work)
+  local models = { id = "models", behavior = "converter", args = { 20000 }, start_timeout_ms = 60000 }
   local job
   dozor.spawn(function()
     dozor.sleep(100)
     job = start_job(max_attempts, work or function() return dozor.call("converter", 0) end)
   end)
-  assert(start_order.run(S, false))
+  start_node_with { models, { id = "converter", name = "converter", behavior = "converter" } }
   return job
 end
 
@@ -383,3 +385,32 @@ test("a single attempt waits for the node's start", function()
   test.equal({ W.get().workflow.status, #job.keys }, { "running", 0 })
   test.equal({ W.ended(nil, 2000).workflow.result, #job.keys }, { "converted", 1 })
 end)
+
+test("an awaited step is excused while its callee has yet to start", function()
+  local result
+  dozor.spawn(function()
+    dozor.sleep(200)
+    result = W.ref():result()
+  end)
+  start_job_early(2)
+  W.ended()
+  test.equal(test.eventually(function() return result end), "converted")
+end)
+
+for _, awaited in ipairs { "a workflow", "a child workflow" } do
+  test(("an init may wait for the failure of %s"):format(awaited), function()
+    W.define(function(flow)
+      if flow.id == "1" and awaited == "a child workflow" then return flow.child("part", "orders", {}) end
+      flow.step("warm", function() error("503", 0) end, { max_attempts = 2 })
+    end)
+
+    local function init()
+      W.ref():start()
+      return { has_succeeded = pcall(function() W.ref():result() end) }
+    end
+    local behavior = dozor.unique_id()
+    dozor.behaviors.register(behavior, { init = init })
+    start_node_with { { id = "waiter", behavior = behavior, start_timeout_ms = 60000 } }
+    test.equal(W.get().workflow.status, "failed")
+  end)
+end

@@ -19,6 +19,8 @@ jobs:
         job: [sim, swarm, workflows, scenarios, update, oracle, random, matrix, reload, mutants, inject,
           sanitizers, bench, growth, tsan, fuzz, tidy, cluster, documents, upgrade, soak]
         include:
+          - job: bench
+            packages: python3 openssl
           - job: fuzz
             packages: clang libclang-rt-dev
           - job: tidy

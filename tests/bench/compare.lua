@@ -38,10 +38,13 @@ local function read_options()
   return options
 end
 
+--- Returns "json" for wide-json, "" for wide, and nil for a word that stands for no rows of wide/run.
+local function wide_prefix(word) return word == "wide" and "" or word:match "^wide%-(.+)" end
+
 local function choose_rows(options)
   local wanted, chosen = {}, {}
   for word in (options.only or ""):gmatch "[^,]+" do
-    local is_known = false
+    local is_known = wide_prefix(word) ~= nil
     for _, row in ipairs(rows.all) do
       if row.id == word or row.id:match "^%w+" == word then wanted[row], is_known = true, true end
     end
@@ -142,6 +145,23 @@ local function run_trial(name, options)
   return samples
 end
 
+--- Runs the chosen rows of wide/run, which prints a table of its own. Returns false if one fails.
+local function run_wide(options)
+  local prefixes = {}
+  for word in (options.only or "wide"):gmatch "[^,]+" do prefixes[#prefixes + 1] = wide_prefix(word) end
+  if not prefixes[1] then return true end
+  if not output_of "command -v python3" then
+    print "left out: the wide rows need python3"
+    return true
+  end
+
+  io.stdout:flush()
+  return shell.pass {
+    "env", "DOZOR=" .. dozor.uv.exepath(), "AGAINST=" .. (options.against or ""), "ROUNDS=" .. options.runs,
+    "SCALE=" .. options.scale, "ROUND_S=" .. 0.15 * options.scale, "wide/run", unpack(prefixes),
+  }
+end
+
 local function main(options)
   local results = {
     machine = ("%d cores (%s)"):format(dozor.uv.available_parallelism(), dozor.uv.cpu_info()[1].model),
@@ -173,7 +193,7 @@ local function main(options)
     shown[row.id .. row.name] = true
   end
   if options.publish then report.publish(results, options.only ~= nil) end
-  return failures == 0 and 0 or 1
+  return run_wide(options) and failures == 0 and 0 or 1
 end
 
 local options = read_options()

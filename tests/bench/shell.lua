@@ -61,6 +61,14 @@ function M.run(command)
   return output, first_output_ms
 end
 
+--- Runs a program on this program's own output, without a time limit. Returns true if it has succeeded.
+function M.pass(command)
+  return dozor.await(function(done)
+    local options = { args = { unpack(command, 2) }, stdio = { nil, 1, 2 } }
+    assert(uv.spawn(command[1], options, function(code, signal) done(code == 0 and signal == 0) end))
+  end, "infinity")
+end
+
 --- Runs a program that prints lines "RESULT name value", and returns those values by name.
 function M.figures(command)
   local output, first_output_ms = M.run(command)

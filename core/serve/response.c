@@ -242,6 +242,18 @@ static int write_date(struct buf *out, uint64_t now_s)
     return write_line(out, line, "");
 }
 
+/* Finds the bytes of a body. A string stays in the reply, and any other value is written into `json`. */
+static int body_text(const struct reply *a, struct buf *json, const char **s, size_t *len)
+{
+    if (reply_string(a, s, len))
+        return 0;
+
+    int err = reply_write_body(a, json);
+    *s = (const char *)json->data;
+    *len = json->len;
+    return err;
+}
+
 /* --- streamed bodies --- */
 
 static int write_chunk(const struct body *body, const char *s, size_t len, struct buf *out)
@@ -262,15 +274,9 @@ int response_push(struct body *body, const struct reply *chunk, struct buf *out,
     struct buf text;
     const char *s;
     size_t len;
-    int err = 0;
-
     buf_init(&text);
-    if (!reply_string(chunk, &s, &len)) {
-        err = reply_write_body(chunk, &text);
-        s = (const char *)text.data;
-        len = text.len;
-    }
 
+    int err = body_text(chunk, &text, &s, &len);
     if (!err && body->framing == BODY_SIZED && len > body->left)
         err = ERR_TOOLARGE;
     if (!err && len > 0) { /* an empty chunk would end the body */
@@ -334,18 +340,19 @@ static int write_whole(const struct reply *a, const struct response_to *to, stru
                        struct written *written)
 {
     struct given given = {.length = NO_LENGTH};
-    struct buf text;
+    struct buf json;
+    const char *text = NULL;
+    size_t len = 0;
     bool is_head = to->flags & PARSED_HEAD;
-    buf_init(&text);
+    buf_init(&json);
 
-    int err = has_body(a) ? reply_write_body(a, &text) : 0;
+    int err = has_body(a) ? body_text(a, &json, &text, &len) : 0;
     err = err ? err : write_head(a, to->now_s, out, &given);
     written->last |= given.closes;
 
     /* A handler for HEAD may state the length that a GET response would have (RFC 9110, section 8.6). */
     if (!err && has_body(a))
-        err = write_length(out,
-                           is_head && text.len == 0 && given.length != NO_LENGTH ? given.length : text.len);
+        err = write_length(out, is_head && len == 0 && given.length != NO_LENGTH ? given.length : len);
     if (!err && a->status == 205) /* without a length, a client would wait for a body */
         err = write_length(out, 0);
     if (!err && (written->last || to->flags & PARSED_OLD))
@@ -353,8 +360,8 @@ static int write_whole(const struct reply *a, const struct response_to *to, stru
     err = err ? err : buf_append(out, "\r\n", 2);
 
     if (!err && !is_head)
-        err = buf_append(out, text.data, text.len);
-    buf_fini(&text);
+        err = buf_append(out, text, len);
+    buf_fini(&json);
     return err;
 }
 

@@ -12,6 +12,7 @@ local uv = require "dozor.uv"
 local M = {}
 
 local CHUNK_BYTES = 256 * 1024 -- a larger file is streamed
+local O_PATH = 0x200000 -- see open(2)
 local TEXT = "; charset=utf-8"
 local TYPES = {
   html = "text/html" .. TEXT,
@@ -55,6 +56,9 @@ end
 --- store or belong to another store. That folder may be the project's own, so other names do not count.
 ---@param real string a path without symbolic links
 local function is_store_file(real)
+  if not real:find(".db", 1, true) then return false end
+
+  real = real:gsub(" %(deleted%)$", "") -- the kernel adds this if the file has just been replaced
   local database = real:match "^.*%.db$" or real:match "^(.*%.db)[-.][^/]*$"
   if not database then return false end
   if uv.fs_stat(database .. ".lock") then return true end -- see store/sqlite/files.lua
@@ -62,10 +66,10 @@ local function is_store_file(real)
   return uv.fs_realpath(real:match "^.*/") == uv.fs_realpath(location.folder())
 end
 
---- True if the path, with all symbolic links resolved, is inside the root, passes `is_public`, and is no file
---- of a store.
-local function is_inside(root, path)
-  local real = uv.fs_realpath(path)
+--- True if the file is inside the root, passes `is_public`, and is no file of a store.
+---@param link string the file's entry in /proc/self/fd, which points to its path without symbolic links
+local function is_inside(root, link)
+  local real = uv.fs_readlink(link)
   if not real or (real .. "/"):sub(1, #root) ~= root then return false end
   return is_public(real:sub(#root + 1)) and not is_store_file(real)
 end
@@ -77,20 +81,27 @@ local function close(file)
   file.fd = nil
 end
 
---- Opens a file inside the root, or returns nil. A symbolic link may change between the check and the open,
---- so the open file is checked again. The file is closed automatically if the process is killed.
+--- Finds a file inside the root, or returns nil. Only a regular file is opened for reading. It is closed
+--- automatically if the process is killed.
+---
+--- O_PATH finds a file without the effects of opening it: a FIFO does not block, and closing the descriptor
+--- releases no lock of SQLite. Unlike a symbolic link, the descriptor cannot change after the check.
 local function open(root, path)
-  if not is_inside(root, path) then return nil end
-
-  -- Without O_NONBLOCK, opening a FIFO would block the worker.
-  local fd, err = uv.fs_open(path, uv.constants.O_RDONLY + uv.constants.O_NONBLOCK, 0)
+  local found, err = uv.fs_open(path, O_PATH, 0)
   descriptors.check(err) -- a lack of descriptors must not become a 404, which a cache would keep
-  if not fd then return nil end
+  if not found then return nil end
 
-  local file = { fd = fd, stat = uv.fs_fstat(fd) }
+  local file, link = { fd = found }, "/proc/self/fd/" .. found
   io.resources()[file] = close
-  if file.stat and is_inside(root, "/proc/self/fd/" .. fd) then return file end
-  close(file)
+  file.stat = is_inside(root, link) and uv.fs_fstat(found)
+  if not file.stat then return close(file) end
+  if file.stat.type ~= "file" then return file end
+
+  -- Without O_NONBLOCK, another program's lease on the file would block the worker.
+  file.fd, err = uv.fs_open(link, uv.constants.O_RDONLY + uv.constants.O_NONBLOCK, 0)
+  io.close(found)
+  descriptors.check(err)
+  return file.fd and file
 end
 
 --- Sends the file in chunks. Each call returns once the socket has accepted the chunk, so a slow client costs
@@ -116,15 +127,21 @@ local function send(http, file, name, request, from)
     etag = ('"%x-%x-%x"'):format(stat.mtime.sec, stat.mtime.nsec, stat.size),
   }
 
+  local response = http.response()
+  response.headers = headers -- they need none of the checks of `http.response`
+
   if (request.headers["if-none-match"] or ""):find(headers.etag, 1, true) then
-    return http.response { status = 304, headers = headers }
+    response.status = 304
+    return response
   end
-  if request.method == "HEAD" then return http.response { headers = headers } end
+  if request.method == "HEAD" then return response end
   if stat.size <= CHUNK_BYTES then
-    return http.response { headers = headers, body = assert(uv.fs_read(file.fd, stat.size, 0)) }
+    response.body = assert(uv.fs_read(file.fd, stat.size, 0))
+    return response
   end
 
-  process.reply(from, http.response { headers = headers, stream = true })
+  response.stream = true
+  process.reply(from, response)
   stream(http, file, core.caller_of(from))
   return process.NOREPLY
 end

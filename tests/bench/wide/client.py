@@ -19,6 +19,7 @@ def wait_for_port(port):
 
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE  # the row has made its own certificate
+TLS.set_ecdh_curve("X25519")  # as browsers do; the machine's OpenSSL settings might prefer a much slower group
 
 
 class Connection:

@@ -39,7 +39,7 @@ class Side:
         self.env = os.environ | ENVIRONMENT | {
             system.kind.upper(): str(system.program),
             "BIN": str(system.program.resolve().parent),
-            "INPUT": row.headers.get("input", "none"),
+            "INPUT": "none" if "client" in row.sections else row.headers.get("input", "none"),  # only the client needs them
             "INPUTS": str(inputs),
             "PORT": str(self.port),
             "PORT2": str(processes.free_port()),

@@ -183,6 +183,7 @@ class Side:
 
     def warm_up(self) -> None:
         """Finds the number of laps that takes round_s of CPU time, or five times as much wall time."""
+        self.run_round()  # what a side loads at its first operation must not end the warm-up
         while True:
             cpu, wall = self.run_round()
             share = max(cpu, wall / 5) / self.round_s

@@ -92,6 +92,7 @@ struct connection {
     bool handler_has_started;
     bool received_eof;  /* the client has closed its side */
     bool ping_sent;     /* a ping has been sent since the client's last message */
+    bool has_new_tail;  /* `sendq` has got a tail since the last output_send */
     bool may_send_more; /* see must_outlast_output */
     char peer[PEER_TEXT];
 };

@@ -154,17 +154,25 @@ void output_send(struct connection *c)
         return;
     }
 
-    bool has_grown = false;
+    bool has_grown = c->has_new_tail;
+    c->has_new_tail = false;
     if (c->out.len > 0) {
         uv_buf_t all = {.base = (char *)c->out.data, .len = c->out.len};
         size_t sent = sendq_is_empty(&c->sendq) ? send_now(c, &all, 1) : 0;
-        has_grown = sent < all.len;
+        has_grown |= sent < all.len;
         if (sendq_add(&c->sendq, &c->out, sent))
             enter_phase(c, PHASE_CUT);
     }
 
     if (c->sendq.waiting_count > 0)
         send_waiting(c, has_grown);
+}
+
+void output_add_tail(struct connection *c, struct msg **take, const struct written *written)
+{
+    c->has_new_tail = true;
+    if (sendq_add(&c->sendq, &c->out, 0) || sendq_add_tail(&c->sendq, take, written->tail, written->tail_len))
+        enter_phase(c, PHASE_CUT);
 }
 
 void output_send_tls_messages(struct connection *c)

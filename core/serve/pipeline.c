@@ -152,7 +152,7 @@ static void write_reply(struct connection *c, struct msg *m)
     c->active_ns = read_clock(c);
 
     if (c->phase < PHASE_CLOSING) {
-        struct written written = {0};
+        struct written written = {.accepts_tail = has_socket(c)};
         uint64_t now_s = c->options->framing == FRAMING_HTTP ? env_wall_ms(t->rt->env) / 1000 : 0;
         unsigned flags = (unsigned)m->ref & PARSED_FLAGS;
         if (is_draining(c) && c->phase == PHASE_REPLYING && !has_pending_calls(c) &&
@@ -170,6 +170,8 @@ static void write_reply(struct connection *c, struct msg *m)
             timing_end(c->timings, t, c->reply_count, written.status);
         if (written.status && is_streaming(c))
             begin_streaming(c);
+        if (written.tail)
+            output_add_tail(c, &m, &written);
         output_after_writing(c, err, &written);
     }
 

@@ -96,3 +96,13 @@ int reply_write_body(const struct reply *a, struct buf *out)
         return 0;
     return reply_string(a, &s, &len) ? buf_append(out, s, len) : json_write(out, a->body, a->body_len);
 }
+
+int reply_write_last(const char *s, size_t len, struct buf *out, struct written *written)
+{
+    if (len < REPLY_TAIL_BYTES || !written->accepts_tail)
+        return buf_append(out, s, len);
+
+    written->tail = s;
+    written->tail_len = len;
+    return 0;
+}

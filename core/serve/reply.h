@@ -30,8 +30,13 @@ struct reply {
     size_t body_len;     /* 0: no body */
 };
 
-/* The outcome of writing a reply. Zero it before the call. */
+#define REPLY_TAIL_BYTES 65536u /* a shorter string costs less to copy than to queue */
+
+/* The outcome of writing a reply. Zero it before the call, except for `accepts_tail`. */
 struct written {
+    bool accepts_tail; /* the caller can send a tail */
+    const char *tail;  /* NULL, or bytes inside the reply that must be sent after the appended output */
+    size_t tail_len;
     bool last;           /* the connection closes after this reply */
     int status;          /* the status, if the reply was an HTTP response */
     const char *warning; /* a static string that describes a likely mistake in the behaviour */
@@ -44,5 +49,8 @@ void reply_build(struct build *b, enum reply_kind kind, uint32_t fields);
 bool reply_string(const struct reply *a, const char **s, size_t *len);
 /* Appends the body to `out`. A string is appended unchanged, and any other value is encoded as JSON. */
 int reply_write_body(const struct reply *a, struct buf *out);
+/* Ends a reply's output with bytes that are inside the reply. They are appended to `out`, or become the tail if
+ * they are many and the caller accepts one. */
+int reply_write_last(const char *s, size_t len, struct buf *out, struct written *written);
 
 #endif

@@ -360,7 +360,7 @@ static int write_whole(const struct reply *a, const struct response_to *to, stru
     err = err ? err : buf_append(out, "\r\n", 2);
 
     if (!err && !is_head)
-        err = buf_append(out, text, len);
+        err = json.data ? buf_append(out, text, len) : reply_write_last(text, len, out, written);
     buf_fini(&json);
     return err;
 }

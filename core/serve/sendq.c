@@ -6,8 +6,15 @@
 
 struct part {
     struct list in_queue;
-    struct chunk *chunk; /* NULL for a private part */
-    struct buf own;      /* the bytes of a private part */
+    enum { PART_PRIVATE, PART_SHARED, PART_TAIL } kind;
+    union {
+        struct buf own;
+        struct chunk *chunk;
+        struct {
+            struct msg *msg;
+            struct iovec bytes; /* inside `msg` */
+        } tail;
+    };
 };
 
 static struct part *part_of(struct list *node)
@@ -15,9 +22,22 @@ static struct part *part_of(struct list *node)
     return list_entry(node, struct part, in_queue);
 }
 
+static struct iovec bytes_of(const struct part *p)
+{
+    if (p->kind == PART_SHARED)
+        return (struct iovec){p->chunk->bytes, p->chunk->len};
+    return p->kind == PART_TAIL ? p->tail.bytes : (struct iovec){p->own.data, p->own.len};
+}
+
 static size_t part_len(const struct part *p)
 {
-    return p->chunk ? p->chunk->len : p->own.len;
+    return bytes_of(p).iov_len;
+}
+
+/* The memory of a part that no other queue shares. */
+static size_t private_size(const struct part *p)
+{
+    return (p->kind == PART_SHARED ? 0 : part_len(p)) + SENDQ_PART_OVERHEAD;
 }
 
 /* Accounts for memory that only this queue uses. */
@@ -31,12 +51,15 @@ static void count_private(struct sendq *q, size_t bytes)
 static void delete_part(struct sendq *q, struct part *p)
 {
     q->memory -= part_len(p) + SENDQ_PART_OVERHEAD;
-    atomic_fetch_sub_explicit(&q->options->unsent, p->own.len + SENDQ_PART_OVERHEAD, memory_order_relaxed);
+    atomic_fetch_sub_explicit(&q->options->unsent, private_size(p), memory_order_relaxed);
 
     list_remove(&p->in_queue);
-    if (p->chunk)
+    if (p->kind == PART_SHARED)
         chunk_unref(&q->options->chunks, p->chunk);
-    buf_fini(&p->own);
+    else if (p->kind == PART_TAIL)
+        msg_free(p->tail.msg);
+    else
+        buf_fini(&p->own);
     mem_free(p);
 }
 
@@ -69,19 +92,19 @@ void sendq_mark_push(struct sendq *q, size_t from, size_t to)
 }
 
 /* Appends a part with these contents. On failure, the caller still owns them. */
-static int push_part(struct sendq *q, struct chunk *chunk, struct buf own)
+static int push_part(struct sendq *q, struct part contents)
 {
     struct part *p = mem_alloc(sizeof *p);
     if (!p)
         return ERR_NOMEM;
 
-    *p = (struct part){.chunk = chunk, .own = own};
+    *p = contents;
     list_push_back(&q->waiting, &p->in_queue);
     q->waiting_count++;
     q->waiting_bytes += part_len(p);
 
-    q->memory += chunk ? chunk->len : 0;
-    count_private(q, own.len + SENDQ_PART_OVERHEAD);
+    q->memory += p->kind == PART_SHARED ? part_len(p) : 0;
+    count_private(q, private_size(p));
     return OK;
 }
 
@@ -91,7 +114,7 @@ static int add_shared(struct sendq *q, const uint8_t *bytes, size_t len)
     if (!chunk)
         return ERR_NOMEM;
 
-    int err = push_part(q, chunk, (struct buf){0});
+    int err = push_part(q, (struct part){.kind = PART_SHARED, .chunk = chunk});
     if (err)
         chunk_unref(&q->options->chunks, chunk);
     return err;
@@ -99,8 +122,8 @@ static int add_shared(struct sendq *q, const uint8_t *bytes, size_t len)
 
 static int add_private(struct sendq *q, const uint8_t *bytes, size_t len)
 {
-    bool extends_last = !list_empty(&q->waiting) && !part_of(q->waiting.prev)->chunk;
-    int err = extends_last ? OK : push_part(q, NULL, (struct buf){0});
+    bool extends_last = !list_empty(&q->waiting) && part_of(q->waiting.prev)->kind == PART_PRIVATE;
+    int err = extends_last ? OK : push_part(q, (struct part){.kind = PART_PRIVATE});
     err = err ? err : buf_append(&part_of(q->waiting.prev)->own, bytes, len);
     if (err)
         return err;
@@ -130,7 +153,7 @@ static int add_unsent(struct sendq *q, struct buf *out, size_t sent)
 {
     /* A large reply is not copied: its buffer becomes the part. */
     if (sendq_is_empty(q) && q->newest_mark.to == 0) {
-        if (push_part(q, NULL, *out))
+        if (push_part(q, (struct part){.kind = PART_PRIVATE, .own = *out}))
             return ERR_NOMEM;
         buf_init(out);
         sendq_consume(q, sent);
@@ -160,6 +183,15 @@ int sendq_add(struct sendq *q, struct buf *out, size_t sent)
     return err;
 }
 
+int sendq_add_tail(struct sendq *q, struct msg **take, const char *bytes, size_t len)
+{
+    struct iovec inside = {(void *)(uintptr_t)bytes, len};
+    int err = push_part(q, (struct part){.kind = PART_TAIL, .tail = {*take, inside}});
+    if (!err)
+        *take = NULL;
+    return err;
+}
+
 /* --- sending --- */
 
 void sendq_list_waiting(const struct sendq *q, struct iovec *out)
@@ -167,9 +199,8 @@ void sendq_list_waiting(const struct sendq *q, struct iovec *out)
     size_t skipped = q->offset;
     list_each(&q->waiting, it)
     {
-        struct part *p = part_of(it);
-        uint8_t *bytes = p->chunk ? p->chunk->bytes : p->own.data;
-        *out++ = (struct iovec){bytes + skipped, part_len(p) - skipped};
+        struct iovec bytes = bytes_of(part_of(it));
+        *out++ = (struct iovec){(uint8_t *)bytes.iov_base + skipped, bytes.iov_len - skipped};
         skipped = 0;
     }
 }

@@ -213,7 +213,7 @@ bool websocket_read(struct websocket *w, const struct serve_options *o, const ui
 
 /* --- writing --- */
 
-static int write_frame(struct buf *out, enum opcode opcode, const uint8_t *data, size_t len)
+static int write_frame_head(struct buf *out, enum opcode opcode, size_t len)
 {
     int err = buf_append_u8(out, (uint8_t)(0x80 | opcode));
     if (!err && len <= CONTROL_BYTES)
@@ -222,6 +222,12 @@ static int write_frame(struct buf *out, enum opcode opcode, const uint8_t *data,
         err = buf_append_u8(out, 126) ? ERR_NOMEM : buf_append_u16(out, (uint16_t)len);
     else if (!err)
         err = buf_append_u8(out, 127) ? ERR_NOMEM : buf_append_u64(out, len);
+    return err;
+}
+
+static int write_frame(struct buf *out, enum opcode opcode, const uint8_t *data, size_t len)
+{
+    int err = write_frame_head(out, opcode, len);
     return err ? err : buf_append(out, data, len);
 }
 
@@ -254,8 +260,10 @@ int websocket_push(struct websocket *w, const struct reply *a, bool binary, stru
         return 0;
 
     binary = a->kind == REPLY_BINARY || (binary && is_string && a->kind != REPLY_TEXT);
-    if (is_string && (binary || utf8_is_valid((const uint8_t *)s, len)))
-        return write_frame(out, binary ? OP_BINARY : OP_TEXT, (const uint8_t *)s, len);
+    if (is_string && (binary || utf8_is_valid((const uint8_t *)s, len))) {
+        int err = write_frame_head(out, binary ? OP_BINARY : OP_TEXT, len);
+        return err ? err : reply_write_last(s, len, out, written);
+    }
 
     struct buf text;
     buf_init(&text);

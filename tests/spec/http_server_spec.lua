@@ -816,6 +816,23 @@ describe("a streamed response", function()
   end)
 end)
 
+it("pipelined responses keep their order and their bytes, whether their bodies are copied or not", function()
+  local server, port = start()
+  local sizes, requests = { 3, 65535, 65536, 65537, 1, 5e6, 2 ^ 20, 2 }, ""
+  for _, size in ipairs(sizes) do requests = requests .. GET:format("/bytes/" .. size) end
+  local c = client.connect(port, 65536)
+  c:send(requests .. GET:format("/bytes/70000"):gsub("GET", "HEAD") .. "GET /bytes/70001 HTTP/1.0\r\n\r\n")
+
+  for _, size in ipairs(sizes) do
+    local status, _, body = receive(c)
+    equal({ size, status, body == ("x"):rep(size) }, { size, 200, true })
+  end
+  equal(select(2, receive(c, true))["content-length"], "70000")
+  equal((receive(c, true)), 200)
+  truthy(c:ended() == ("x"):rep(70001))
+  stop(server)
+end)
+
 describe("dozor.http.files", function()
   local big = ("0123456789abcdef"):rep(600000)
   local latest -- the process of the latest connection

@@ -182,6 +182,38 @@ static void long_queues_exceed_their_share_while_a_short_one_has_room(void **sta
     finish(o);
 }
 
+static void a_tail_is_sent_from_its_message_and_counts_until_it_is_released(void **state)
+{
+    (void)state;
+    struct serve_options *o = test_options_new(&usual_options);
+    struct msg *m = msg_new_copy(MSG_REPLY, (const uint8_t *)"<\2\3\4>", 5);
+    const char *tail = (const char *)m->data + 1;
+    struct iovec parts[3];
+    struct sendq q;
+    sendq_init(&q, o);
+    add_push(&q, 0, 2, 0);
+
+    fault_alloc_reset();
+    fault_alloc_fail_at(1);
+    assert_int_equal(sendq_add_tail(&q, &m, tail, 3), ERR_NOMEM);
+    fault_alloc_reset();
+    assert_int_equal(sendq_add_tail(&q, &m, tail, 3), OK);
+    assert_null(m);
+
+    add_push(&q, 5, 2, 0);
+    assert_waiting(&q, (const uint8_t *)"\0\1\2\3\4\5\6");
+    assert_int_equal(total(o), 7 + 3 * SENDQ_PART_OVERHEAD);
+
+    sendq_consume(&q, 3);
+    sendq_list_waiting(&q, parts);
+    assert_ptr_equal(parts[0].iov_base, tail + 1);
+    sendq_pin(&q);
+    assert_int_equal(total(o), 5 + 2 * SENDQ_PART_OVERHEAD);
+
+    sendq_fini(&q);
+    finish(o);
+}
+
 static void a_failed_allocation_leaves_no_gap_and_no_leak(void **state)
 {
     (void)state;
@@ -216,6 +248,7 @@ int main(void)
         cmocka_unit_test(a_large_push_counts_once_however_much_of_it_was_sent),
         cmocka_unit_test(small_output_joins_the_last_part_unless_that_is_pinned),
         cmocka_unit_test(long_queues_exceed_their_share_while_a_short_one_has_room),
+        cmocka_unit_test(a_tail_is_sent_from_its_message_and_counts_until_it_is_released),
         cmocka_unit_test(a_failed_allocation_leaves_no_gap_and_no_leak),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

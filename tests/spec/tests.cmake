@@ -33,7 +33,7 @@ endforeach()
 dz_simulated_spec(supervisor LABELS tsan OPTIONS --workers 8 --log-level off)
 
 # What core/vm provides to Lua code. The tests that need C are in tests/unit/vm.
-foreach(spec environment frame json schema crypto errors exit spawn calls waits primitives)
+foreach(spec environment frame image json schema crypto errors exit spawn calls waits primitives)
   dz_simulated_spec(${spec})
 endforeach()
 

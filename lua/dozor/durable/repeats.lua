@@ -22,15 +22,20 @@ local KEEP_IDS_MS = require("dozor.store.common.operations").KEEP_IDS_MS
 ---@field is_only_interrupted? true the work is never repeated because it has failed, so a callee's reply
 ---   cannot be the reason for a repeat
 
---- Returns a 106-bit hash of the arguments. As a request id, it cannot be mistaken for a user's text.
----@param ... any
+--- Returns a 106-bit hash of up to four values. As a request id, it cannot be mistaken for a user's text.
+---
+--- It takes no `...`, because LuaJIT compiles `{ 1, ... }` into a chain of 100 traces that each fail.
 ---@return string
-local function hash(...) return core.pack { "work", core.digest { 1, ... }, core.digest { 2, ... } } end
+local function hash(a, b, c, d)
+  local values = { 1, a, b, c, d }
+  local first = core.digest(values)
+  values[1] = 2
+  return core.pack { "work", first, core.digest(values) }
+end
 
 --- Returns a new attempt of the work that the arguments identify.
----@param ... any
 ---@return dozor.durable.Work
-local function new_work(...) return { id = hash(...), nonce = core.random_id() } end
+local function new_work(a, b, c, d) return { id = hash(a, b, c, d), nonce = core.random_id() } end
 
 --- Returns the request id under which a callee saves the mark of this work, for this message's operation.
 ---@param work dozor.durable.Work

@@ -13,6 +13,7 @@
 
 #define MAX_LEVELS   (3 * TERM_MAX_DEPTH + 1) /* "$pairs" turns one level into three */
 #define INTEGER_TEXT 21
+#define SHORT_TEXT   64u
 #define MAX_HEADER   5 /* the length of the longest header of a map */
 
 static bool is_string(const struct value *v)
@@ -65,9 +66,16 @@ size_t state_json_size(const uint8_t *data, size_t len)
 
 /* --- writing --- */
 
-static int put(struct buf *out, const char *text)
+/* Once this is inlined, the length is a constant, and a comma costs no call. */
+static inline __attribute__((always_inline)) int put(struct buf *out, const char *text)
 {
-    return buf_append(out, text, strlen(text));
+    size_t len = strlen(text);
+    if (out->cap - out->len < len)
+        return buf_append(out, text, len);
+
+    memcpy(out->data + out->len, text, len);
+    out->len += len;
+    return OK;
 }
 
 /* Writes a comma, unless this is the first element after an opening bracket. */
@@ -78,12 +86,31 @@ static int put_separator(struct buf *out, bool *is_first)
     return was_first ? OK : put(out, ",");
 }
 
+/* Appends a JSON string. Returns ERR_FORMAT, and appends nothing, if the bytes are not text.
+ *
+ * A short string is written before it is checked. NUL and invalid bytes would both have made the result longer,
+ * so most strings are read only once. */
+static int write_text(struct buf *out, const char *s, size_t len)
+{
+    size_t begin = out->len;
+    if (len > SHORT_TEXT)
+        return is_text(s, len) ? json_write_string(out, s, len) : ERR_FORMAT;
+
+    int err = json_write_string(out, s, len);
+    if (err || out->len - begin == len + 2 || is_text(s, len))
+        return err;
+
+    out->len = begin;
+    return ERR_FORMAT;
+}
+
 int state_json_write_string(struct buf *out, const char *s, size_t len)
 {
-    if (is_text(s, len))
-        return json_write_string(out, s, len);
+    int err = write_text(out, s, len);
+    if (err != ERR_FORMAT)
+        return err;
 
-    int err = put(out, "{\"$bytes\":\"");
+    err = put(out, "{\"$bytes\":\"");
     err = err ? err : buf_reserve(out, 2 * len);
     for (size_t i = 0; i < len && !err; i++) {
         ascii_write_hex((char *)out->data + out->len, 2, (uint8_t)s[i]);
@@ -110,19 +137,26 @@ static int write_list(struct buf *out, struct read *r, uint32_t count)
     return err ? err : put(out, "]");
 }
 
-static bool has_plain_key(const struct read *entry)
+/* Writes the next key as the name of a member. Returns ERR_FORMAT, and changes nothing, if the key is not a
+ * plain string. */
+static int write_name(struct buf *out, struct read *r, bool *is_first)
 {
+    struct read rest = *r;
     struct value key;
-    if (read_peek(entry, &key) || !is_string(&key))
-        return false;
-    return !is_reserved(&key) && is_text(key.as.str.bytes, key.as.str.len);
-}
+    if (read_next(&rest, &key) || !is_string(&key) || is_reserved(&key))
+        return ERR_FORMAT;
 
-static int write_member(struct buf *out, struct read *r)
-{
-    int err = state_json_write(out, r);
-    err = err ? err : put(out, ":");
-    return err ? err : state_json_write(out, r);
+    size_t begin = out->len;
+    int err = *is_first ? OK : put(out, ",");
+    err = err ? err : write_text(out, key.as.str.bytes, key.as.str.len);
+    if (err) {
+        out->len = begin;
+        return err;
+    }
+
+    *r = rest;
+    *is_first = false;
+    return put(out, ":");
 }
 
 /* The entries of "$pairs" are collected in a second buffer, so that each value is read only once, however
@@ -135,9 +169,9 @@ static int write_map(struct buf *out, struct read *r, uint32_t count)
     buf_init(&pairs);
 
     for (uint32_t i = 0; i < count && !err; i++) {
-        if (has_plain_key(r)) {
-            err = put_separator(out, &is_first);
-            err = err ? err : write_member(out, r);
+        err = write_name(out, r, &is_first);
+        if (err != ERR_FORMAT) {
+            err = err ? err : state_json_write(out, r);
         } else {
             err = put(&pairs, pairs.len ? "," : "\"$pairs\":[");
             err = err ? err : write_list(&pairs, r, 2);

@@ -234,8 +234,8 @@ static const struct replacement {
     {"offer_no_probe", "dozor.store.sqlite.engine", " and not query(self, \"any_message\", save.sent[1])[1]",
      ""},
     /* The probe overlooks the retry queues. */
-    {"offer_ignores_parked", "dozor.store.sqlite.sql", "is_parked IN (0, 1) AND receiver = ?1 LIMIT 1",
-     "is_parked = 0 AND receiver = ?1 LIMIT 1"},
+    {"offer_ignores_parked", "dozor.store.sqlite.sql", "SELECT 1 WHERE $HAS_MESSAGES",
+     "SELECT 1 FROM dozor_message WHERE is_parked = 0 AND receiver = ?1 LIMIT 1"},
     /* An offer is taken after a read has found its message. */
     {"offer_after_read", "dozor.durable.offers", " or seq <= (activation.seen_seq or 0)", ""},
     /* An offer is taken after its message has been discarded. */

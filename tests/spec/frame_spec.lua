@@ -20,6 +20,19 @@ describe("a frame", function()
     equal(frame.values(expected .. expected), { save, save })
   end)
 
+  it("is moved and decoded only when it is complete, wherever its bytes are split", function()
+    local bytes = frame.wrap(expected .. expected) .. frame.wrap "" .. frame.wrap(expected)
+    for split = 0, #bytes do
+      local socket, input, batches = buffer.new(), buffer.new(), {}
+      for _, part in ipairs { bytes:sub(1, split), bytes:sub(split + 1) } do
+        socket:put(part)
+        while frame.move(socket, input) do table.insert(batches, frame.next_values(input)) end
+        equal(frame.next_values(socket), nil)
+      end
+      equal({ batches, #socket, #input }, { { { save, save }, {}, { save } }, 0, 0 })
+    end
+  end)
+
   it("keeps no memory after a large value", function()
     local function used_kib()
       for _ = 1, 20 do -- each cycle only halves LuaJIT's own string buffer

@@ -78,6 +78,22 @@ stale_wal_is_not_applied_to_a_backup() {
   [ "$(cut -d' ' -f2 "$work/out.log")" -gt $((3 + $(count_of counting))) ] || fail "a file lost its own log"
 }
 
+a_stop_just_after_a_query_leaves_no_log() {
+  write queries.lua <<<'local dozor = require "dozor"
+    local Item = { n = 0 }
+    function Item:add() self.n = self.n + 1 end
+    dozor.behaviors.register("item", dozor.entity(Item))
+    dozor.supervisor.start_shared { name = "items", child_template = { behavior = "item" } }
+    for n = 1, 20 do
+      dozor.ref("items", "a"):add()
+      assert(dozor.count("items", { { "n", "=", n } }) == 1)
+    end
+    dozor.shutdown()'
+  run 0 "$dozor" run --workers 1 --store "$work/queried" "$work/queries.lua"
+  [ -s "$work/queried/queries.db" ] || fail "the file is missing"
+  wait_until 10 test ! -e "$work/queried/queries.db-wal" || fail "the log remains"
+}
+
 restore_replaces_the_records_of_a_stopped_host_and_keeps_the_old_ones() {
   count 0 restored 3
   cp "$work/restored/count.db" "$work/three.db"
@@ -349,6 +365,7 @@ run_tests \
   a_renewal_does_not_wait_for_the_saves_of_a_shared_file \
   a_new_agent_finds_the_store_after_a_change_of_directory \
   stale_wal_is_not_applied_to_a_backup \
+  a_stop_just_after_a_query_leaves_no_log \
   restore_replaces_the_records_of_a_stopped_host_and_keeps_the_old_ones \
   a_restore_writes_through_no_link \
   a_link_in_place_of_the_records_is_refused \

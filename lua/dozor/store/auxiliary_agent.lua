@@ -94,7 +94,7 @@ local function send(state, slot)
   if not slot.request or not slot.agent.is_ready then return end
   local operation = slot.request.operation
   if operation[1] == "enter" then state.lease = operation[2] end
-  slot.agent.pipe:write(frame.encode(operation))
+  connection.write_to(slot.agent.pipe, frame.encode(operation))
 end
 
 --- Kills the agent. A lease agent that was ready is replaced at once, because only a running agent can end

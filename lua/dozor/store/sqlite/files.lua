@@ -32,6 +32,7 @@ local O_NOFOLLOW = ffi.arch == "arm64" and 0x8000 or 0x20000
 local OWNER_ONLY = 384 -- rw-------
 local LOCK_MS = 2000 -- how long the agent of a host that was killed may keep the lock
 local CHECK_MS = 20 -- the minimum interval between the file checks around commits
+local READER_MS = 50 -- how long one connection serves queries
 local NO_STAMP = 0
 local TRUNCATED_LOG = "%s-wal: the file was truncated while in use"
 local SQLITE_SUFFIXES = { "-wal", "-shm", "-leases", "-leases-wal", "-leases-shm" }
@@ -268,18 +269,46 @@ local function open_leases(settings)
   return db
 end
 
---- Opens the file for each query, because a connection that stayed open would keep the main agent from
---- checkpointing and deleting the log when the host exits.
+--- Opening the file costs more than a small query, so a connection is kept for READER_MS. An open connection
+--- keeps the main agent from checkpointing and deleting the log when the host exits. This agent therefore
+--- holds a shared flock() on the file meanwhile, for which `await_readers` waits.
 local function open_for_queries(settings)
-  local engine = { close = function() end }
+  local engine, db, fd, closes_at = {}, nil, nil, 0
+
+  function engine.close()
+    if db then db:close() end
+    if fd then luv.fs_close(fd) end -- last; see `flush`
+    db, fd = nil, nil
+  end
+
+  --- Closes a connection whose time is up. Otherwise returns the milliseconds that it has left.
+  function engine.expire()
+    local left_ms = math.ceil(closes_at - posix.now_ms())
+    if left_ms <= 0 then engine.close() end
+    return db and left_ms
+  end
+
   function engine.commit(_, batch)
-    local db = sqlite.open { path = settings.path, prefix = settings.prefix, read_only = true }
+    if not engine.expire() then
+      db = sqlite.open { path = settings.path, prefix = settings.prefix, read_only = true }
+      fd, closes_at = luv.fs_open(settings.path, "r", 0), posix.now_ms() + READER_MS
+      if fd then C.flock(fd, LOCK_SH + LOCK_NB) end
+    end
+
     local ok, result = pcall(db.read_alone, db, batch[1])
-    db:close()
-    if not ok then error(result, 0) end
-    return { result }
+    if ok then return { result } end
+    engine.close()
+    error(result, 0)
   end
   return engine
+end
+
+--- Gives the connections for queries time to close; see `open_for_queries`.
+local function await_readers(fd)
+  local deadline = posix.now_ms() + 2 * READER_MS
+  while C.flock(fd, LOCK_EX + LOCK_NB) ~= 0 and posix.now_ms() < deadline do
+    posix.sleep(1)
+  end
 end
 
 --- Must run under the write lock, because a file that another node is creating would look truncated.
@@ -330,6 +359,7 @@ function M.open(settings)
 
   --- Closing checkpoints the log into the database, so it is skipped if either file has been tampered with.
   function engine.close()
+    if is_open then await_readers(store.fd) end
     if is_open and pcall(check_records_file, store) and pcall(check_log, store) then db:close() end
     is_open = false
   end

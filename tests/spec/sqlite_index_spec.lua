@@ -95,3 +95,25 @@ it("the indexes of another store in the same file are left alone", function()
     equal({ save(db, token, 2, 2.5), indexes(db) }, { true, { "shop_index_abc" } })
   end)
 end)
+
+it("a query that has run without an index uses one as soon as it exists", function()
+  with_store(function(db)
+    local function plan() return db:rows("EXPLAIN QUERY PLAN " .. db.queries[#db.queries])[1].detail end
+    equal({ count(db, 1.5), plan():find "_index_abc" }, { 1 })
+
+    db:commit { { "build_index", INDEX } }
+    equal(count(db, 1.5), 1)
+    contains(plan(), "<expr>=? AND <expr>=?")
+  end)
+end)
+
+it("a connection keeps only a few queries, and each of them sees later saves", function()
+  with_store(function(db, _, token)
+    for lat = 2, 100 do
+      equal(count(db, lat), 0)
+      save(db, token, lat, lat)
+      equal({ count(db, lat), count(db, lat - 1) }, { 1, 0 })
+    end
+    truthy(#db.queries <= 16)
+  end)
+end)

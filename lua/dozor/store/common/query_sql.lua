@@ -12,6 +12,8 @@ local M = {}
 
 ---@class dozor.store.Dialect
 ---@field columns fun(field: string[]): string, string the two expressions of a field
+---@field plain_value? fun(field: string[]): string cheaper than the second expression, and equal to it for a
+---   number or a string, but unable to use an index
 ---@field position fun(value: any): string, string their values for a scalar or nil, as constants
 ---@field bytes fun(hex: string): string a literal
 ---@field has_no_slash fun(from: integer): string true if the key has no "/" from that byte on
@@ -115,8 +117,18 @@ local function children_of(dialect, supervisor)
   return ("%s AND %s AND %s"):format(range, dialect.has_no_slash(#supervisor + 2), has_state(dialect))
 end
 
+--- Joins the tests of a field's two expressions, such as "= 4". The first must admit only the type `kind`.
+--- Without an index, the cheap test of the value comes first, and spares most rows the other.
+local function both_tests(dialect, condition, kind, first_test, second_test)
+  local first, second = dialect.columns(condition.field)
+  if condition.is_unindexed and kind ~= "boolean" then
+    return ("%s %s AND %s %s"):format(dialect.plain_value(condition.field), second_test, first, first_test)
+  end
+  return ("%s %s AND %s %s"):format(first, first_test, second, second_test)
+end
+
 --- One term for each type, so that an index can be used when all values have the same type.
-local function membership(dialect, first, second, values)
+local function membership(dialect, condition, values)
   local groups, terms = {}, {}
   for _, value in ipairs(values) do
     local group = groups[type(value)] or { {}, {} }
@@ -131,7 +143,10 @@ local function membership(dialect, first, second, values)
     local group = groups[kind]
     if group then
       local firsts, seconds = table.concat(group[1], ", "), table.concat(group[2], ", ")
-      table.insert(terms, ("%s IN (%s) AND %s IN (%s)"):format(first, firsts, second, seconds))
+      table.insert(
+        terms,
+        both_tests(dialect, condition, kind, "IN (" .. firsts .. ")", "IN (" .. seconds .. ")")
+      )
     end
   end
 
@@ -146,16 +161,18 @@ local IS_TRUE_FOR = {
 }
 
 local function condition_sql(dialect, condition)
-  local first, second = dialect.columns(condition.field)
   local operator, value = condition.operator, condition.values[1]
-  if operator == "=" or operator == "in" then return membership(dialect, first, second, condition.values) end
-  if type(value) == "boolean" then return membership(dialect, first, second, IS_TRUE_FOR[operator][value]) end
+  if operator == "=" or operator == "in" then return membership(dialect, condition, condition.values) end
+  if type(value) == "boolean" then return membership(dialect, condition, IS_TRUE_FOR[operator][value]) end
 
   local a, b = dialect.position(value)
   local is_in_first_column = type(value) == "number" and dialect.position(0) ~= dialect.position(1)
-  if not is_in_first_column then return ("%s = %s AND %s %s %s"):format(first, a, second, operator, b) end
+  if not is_in_first_column then
+    return both_tests(dialect, condition, type(value), "= " .. a, operator .. " " .. b)
+  end
 
   -- Numbers sort between true and the strings, so these bounds exclude the values of all other types.
+  local first = dialect.columns(condition.field)
   local below, above = dialect.position(true), dialect.position ""
   return ("%s > %s AND %s < %s AND %s %s %s"):format(first, below, first, above, first, operator, a)
 end

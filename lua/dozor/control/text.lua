@@ -1,6 +1,7 @@
 --- text.lua - formats numbers, times, errors and tables for the output of commands.
 
 local core = require "dozor.core"
+local buffer = require "string.buffer"
 
 local M = {}
 
@@ -130,7 +131,10 @@ function M.json(value) return M.printable(core.json_encode_lossy(value), true) .
 
 --- Escapes a name so that it can be printed within one line.
 ---@param name any
-function M.name(name) return (M.printable(tostring(name)):gsub("\n", "\\n")) end
+function M.name(name)
+  local shown = M.printable(tostring(name))
+  return shown:find("\n", 1, true) and shown:gsub("\n", "\\n") or shown
+end
 
 --- Quotes a path as one shell word, for a suggested command. Ids may come from a client, and operators paste
 --- these commands into a shell.
@@ -149,27 +153,29 @@ end
 ---@param right? table<integer, boolean>
 ---@return string
 function M.columns(rows, right)
-  local widths, lines = {}, {}
+  local widths, names, count = {}, {}, 0 -- `names` has the cells of all rows
   for _, row in ipairs(rows) do
     for i, cell in ipairs(row) do
-      widths[i] = math.max(widths[i] or 0, #M.name(cell))
+      count = count + 1
+      names[count] = M.name(cell)
+      widths[i] = math.max(widths[i] or 0, #names[count])
     end
   end
 
+  local lines, line, at = buffer.new(), buffer.new(), 0
   for _, row in ipairs(rows) do
-    local cells = {}
-    for i, cell in ipairs(row) do
-      local shown = M.name(cell)
-      local room = (" "):rep(widths[i] - #shown)
+    for i in ipairs(row) do
+      at = at + 1
+      local room = (" "):rep(widths[i] - #names[at])
       if right and right[i] then
-        cells[i] = room .. shown
+        line:put(room, names[at], "  ")
       else
-        cells[i] = i < #row and shown .. room or shown
+        line:put(names[at], room, "  ")
       end
     end
-    lines[#lines + 1] = (table.concat(cells, "  "):match "^.*%S" or "") .. "\n"
+    lines:put(line:get():match "^.*%S" or "", "\n")
   end
-  return table.concat(lines)
+  return lines:get()
 end
 
 --- Formats an exit reason or an error.

@@ -353,8 +353,8 @@ end
 ---@param activation dozor.durable.Activation
 ---@param reply any the reply to the call, or NOREPLY
 ---@param value? string the result of `record.encode`, if the caller has it
----@param requests? any[] the call's request id, as in dozor.store.Save; see request_ids.lua
----@param receipt? any[] an entry to keep inside the record, given instead of `requests`; see receipts.lua
+---@param requests? any[] the call's request id and its marks, as in dozor.store.Save; see request_ids.lua
+---@param receipt? any[] the call's receipt, if it stays inside the record; see receipts.lua
 function M.end_turn(activation, reply, value, requests, receipt)
   if activation.group then commit_if_closed(activation, requests) end
   -- `hold_reply` may raise an error, so call it before this turn's changes can get into the group's save.

@@ -309,18 +309,21 @@ end
 
 local function id_of(request) return request.id or automatic_id(request.slot, request.number) end
 
---- Ends the turn of a call that has a change to mark (marks.lua). Its receipt gets a row, like the marks.
+--- Ends the turn of a call that has a change to mark (marks.lua).
 ---@param call dozor.durable.IdentifiedCall
 ---@param request dozor.durable.IdentifiedRequest
 ---@param receipt string
 ---@param value? string the encoded state; nil if the handler has not run, because the call is a repeat
-local function finish_marked(call, request, receipt, reply, value)
-  local activation = call.activation
-  local rows = { id_of(request), receipt, call.keep_ms }
-  update_look_ahead(activation, rows[1], receipt)
+---@param entry? any[] keeps the receipt inside the record; without it the receipt gets a row, like the marks
+local function finish_marked(call, request, receipt, reply, value, entry)
+  local activation, rows = call.activation, {}
+  if not entry then
+    rows = { id_of(request), receipt, call.keep_ms }
+    update_look_ahead(activation, rows[1], receipt)
+  end
 
   local outdated = marks.add_rows(rows, activation, request, assert(call.marks), receipt, value == nil)
-  reply = commit.end_turn(activation, reply, value, rows)
+  reply = commit.end_turn(activation, reply, value, rows, entry)
   commit.amend_at_next_change(activation, outdated)
   return reply
 end
@@ -400,8 +403,10 @@ local function finish(call, request, ...)
     if not needs_receipt then return commit.end_turn(activation, reply, value) end
     receipt = receipt or pack({ true, reply, call.digest }, "reply")
 
-    if request.slot and #receipt <= record_receipts.MAX_BYTES and not needs_marks then
-      return commit.end_turn(activation, reply, value, nil, record_receipts.new_entry(request, receipt))
+    if request.slot and #receipt <= record_receipts.MAX_BYTES then
+      local entry = record_receipts.new_entry(request, receipt)
+      if needs_marks then return finish_marked(call, request, receipt, reply, value, entry) end
+      return commit.end_turn(activation, reply, value, nil, entry)
     end
     call.id = id_of(request)
   end

@@ -228,6 +228,16 @@ test("a mark outlives its process, and the retry of an answered repeat has a rec
   test.equal({ add_as(2, 3), add_as(3, 4), till:get() }, { "ok", "outcome_unknown", 10 })
 end)
 
+test("a marked change adds one row, and its retry finds the receipt in the record", function()
+  start_till()
+  add_as(1, 1)
+  test.equal(#store.call("list_requests", "tills/a", "", 10), 1)
+
+  S.restart_child("tills", "a")
+  till:get()
+  test.equal({ add_as(1, 1, true), till:get() }, { "ok", 5 })
+end)
+
 test("a repeat finds a mark that is still waiting for its save", function()
   start_till()
   local outcomes = {}

@@ -11,8 +11,16 @@ local function delay_stats()
   end
 end
 
+local function is_up(node_id)
+  for _, node in ipairs(dozor.cluster.nodes()) do
+    if node.id == node_id then return node.status == "up" end
+  end
+end
+
 return {
   init = function(count, child_node)
+    -- This node has joined the test's node, but may still be connecting to the others.
+    while child_node and not is_up(child_node) do dozor.sleep(10) end
     for i = 1, count do
       local sup = dozor.supervisor.start { name = "s" .. i, children = { { id = "c" .. i, behavior = "extra_query" } } }
       if child_node then dozor.supervisor.restart_child(sup, "c" .. i, child_node) end

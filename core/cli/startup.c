@@ -10,7 +10,7 @@
 #include "sched/cores.h"
 
 #define DESCRIPTORS            256u
-#define DESCRIPTORS_PER_WORKER 14u /* including a socket for each of up to 8 store agents */
+#define DESCRIPTORS_PER_WORKER 16u /* including a socket for each of up to 8 store agents */
 
 /* open returns the lowest free descriptor, so each call fills exactly the one that is missing. */
 static void open_missing_descriptors(void)

@@ -16,6 +16,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/user_folder.h"
+#include "base/wakeup.h"
 #include "net/lookup.h"
 #include "net/operations.h"
 #include "net/socket_owner.h"
@@ -39,7 +40,7 @@ struct transport_uv {
     bool listening;
     struct deadline pause;
     uint64_t pause_logged_ms;
-    uv_async_t async;
+    struct wakeup wakeup;
     uv_timer_t timer;
     char listen_host[256];
     uint16_t listen_port;
@@ -280,7 +281,7 @@ static void fail_later(struct uv_conn *c)
 {
     list_remove(&c->failed);
     list_push_back(&c->t->failed, &c->failed);
-    uv_async_send(&c->t->async);
+    wakeup_send(&c->t->wakeup);
 }
 
 /* --- reading --- */
@@ -380,7 +381,7 @@ static void port_attention(void *conn)
     struct uv_conn *c = conn_of(conn);
     /* Pairs with the exchange in operations.c, so that the event loop sees all earlier changes. */
     atomic_store_explicit(&c->base.attention, true, memory_order_release);
-    uv_async_send(&c->t->async);
+    wakeup_send(&c->t->wakeup);
 }
 
 static void on_written(uv_write_t *req, int status)
@@ -567,7 +568,7 @@ static bool is_numeric(const char *host, struct sockaddr_storage *address, struc
 
 static void on_lookup_done(void *t)
 {
-    uv_async_send(&((struct transport_uv *)t)->async);
+    wakeup_send(&((struct transport_uv *)t)->wakeup);
 }
 
 static int start_lookup(struct uv_conn *c, const char *host)
@@ -819,9 +820,9 @@ static void port_wake_in(void *ctx, uint64_t ms)
     uv_timer_start(&t->timer, on_timer, ms, 0);
 }
 
-static void on_async(uv_async_t *async)
+static void on_wakeup(struct wakeup *wakeup)
 {
-    struct transport_uv *t = async->data;
+    struct transport_uv *t = wakeup->poll.data;
     struct list *node;
     while (!t->hub.closed && (node = list_pop_front(&t->failed))) {
         struct uv_conn *c = list_entry(node, struct uv_conn, failed);
@@ -925,12 +926,12 @@ int transport_uv_new(struct transport_uv **out, const struct transport_uv_config
 
 static int open_handles(struct transport_uv *t)
 {
-    int err = uv_async_init(t->loop, &t->async, on_async);
+    int err = wakeup_init(&t->wakeup, t->loop, on_wakeup);
     if (err)
         return ERR_IO;
 
     uv_timer_init(t->loop, &t->timer);
-    t->async.data = t->timer.data = t->listener.data = t;
+    t->wakeup.poll.data = t->timer.data = t->listener.data = t;
     t->handles += 2;
     t->opened = true;
     return 0;
@@ -982,7 +983,7 @@ void transport_uv_close(struct transport_uv *t, void (*closed)(void *ctx), void 
         close(t->netlink_fd);
 
     if (t->opened) {
-        uv_close((uv_handle_t *)&t->async, on_handle_closed);
+        uv_close((uv_handle_t *)&t->wakeup.poll, on_handle_closed);
     } else {
         /* `closed` runs when the last handle has closed, so at least one handle must exist. */
         uv_timer_init(t->loop, &t->timer);
@@ -995,6 +996,8 @@ void transport_uv_close(struct transport_uv *t, void (*closed)(void *ctx), void 
 void transport_uv_delete(struct transport_uv *t)
 {
     ASSERT(t->handles == 0);
+    if (t->opened)
+        wakeup_fini(&t->wakeup);
     hub_fini(&t->hub);
     mem_free(t);
 }

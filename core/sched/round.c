@@ -211,5 +211,5 @@ void worker_wake(struct worker *w)
         return;
 
     atomic_store_explicit(&w->woken_ns, env_now_ns(w->sched->rt->env), memory_order_relaxed);
-    uv_async_send(&w->wake);
+    wakeup_send(&w->wake);
 }

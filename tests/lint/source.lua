@@ -90,7 +90,7 @@ local LAYERS = {
 --- Third-party headers, and the only files that may include them.
 local THIRD_PARTY = {
   { "^lua", "^vm/", "^tools/" }, { "^lauxlib", "^vm/", "^tools/" }, { "^luv", "^vm/" },
-  { "^uv%.h", "^sched/", "^net/transport_uv", "^vm/lib/uv%.", "^serve/", "^host/", "^api/", "^cli/" },
+  { "^uv%.h", "^base/wakeup", "^sched/", "^net/transport_uv", "^vm/lib/uv%.", "^serve/", "^host/", "^api/", "^cli/" },
   { "^openssl", "^net/tls%.", "^serve/websocket%.", "^vm/state/behavior", "^vm/lib/crypto%.", "^vm/lib/encoding%." },
 }
 

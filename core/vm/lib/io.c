@@ -46,7 +46,7 @@ struct vm_io {
     uv_poll_t poll;
     struct waiter *waiters; /* indexed by descriptor: the process that waits for it */
     size_t waiter_count;
-    uv_async_t async;
+    struct wakeup wakeup;
     pthread_mutex_t lock;
     struct list finished;     /* finished requests whose process must be woken; guarded by `lock` */
     struct http_client *http; /* NULL before the first request */
@@ -119,9 +119,9 @@ static void on_ready(uv_poll_t *poll, int status, int what)
     }
 }
 
-static void on_finished(uv_async_t *async)
+static void on_finished(struct wakeup *wakeup)
 {
-    struct vm_io *io = async->data;
+    struct vm_io *io = wakeup->poll.data;
     pthread_mutex_lock(&io->lock);
     for (struct list *node; (node = list_pop_front(&io->finished));) {
         const struct waiter *w = &list_entry(node, struct io_request, node)->waiter;
@@ -144,14 +144,21 @@ static int open_io(struct vm *vm)
         return ERR_OVERLOADED;
 
     struct vm_io *io = zalloc_must(1, sizeof *io);
+    int err = wakeup_init(&io->wakeup, loop, on_finished);
+    if (err) {
+        close(epoll);
+        mem_free(io);
+        errno = -err;
+        return ERR_OVERLOADED;
+    }
+
     io->epoll = epoll;
     io->vm = vm;
     pthread_mutex_init(&io->lock, NULL);
     list_init(&io->finished);
 
-    ASSERT(uv_poll_init(loop, &io->poll, io->epoll) == 0 &&
-           uv_async_init(loop, &io->async, on_finished) == 0);
-    io->poll.data = io->async.data = io;
+    ASSERT(uv_poll_init(loop, &io->poll, io->epoll) == 0);
+    io->poll.data = io->wakeup.poll.data = io;
     uv_poll_start(&io->poll, UV_READABLE, on_ready);
 
     vm->io = io;
@@ -173,9 +180,10 @@ static void on_closed(uv_handle_t *handle)
     struct vm_io *io = handle->data;
     handle->data = NULL;
     /* The struct contains two handles, so it is freed only when both are closed. */
-    if (io->poll.data || io->async.data)
+    if (io->poll.data || io->wakeup.poll.data)
         return;
 
+    wakeup_fini(&io->wakeup);
     pthread_mutex_destroy(&io->lock);
     mem_free(io->waiters);
     mem_free(io);
@@ -190,7 +198,7 @@ void lib_io_close(struct vm *vm)
 
     http_client_delete(io->http);
     uv_close((uv_handle_t *)&io->poll, on_closed);
-    uv_close((uv_handle_t *)&io->async, on_closed);
+    uv_close((uv_handle_t *)&io->wakeup.poll, on_closed);
     close(io->epoll);
 }
 
@@ -324,7 +332,7 @@ static void post(void *ctx)
     pthread_mutex_lock(&request->io->lock);
     list_push_back(&request->io->finished, &request->node);
     pthread_mutex_unlock(&request->io->lock);
-    uv_async_send(&request->io->async);
+    wakeup_send(&request->io->wakeup);
 }
 
 static struct io_request *new_request(lua_State *L)

@@ -1,5 +1,6 @@
 #include "sched/round.h"
 
+#include <sched.h>
 #include <time.h>
 
 #include "proc/inbox.h"
@@ -210,6 +211,8 @@ void worker_wake(struct worker *w)
     if (atomic_exchange_explicit(&w->asleep, 0, memory_order_acq_rel) == 0)
         return;
 
+    /* relaxed: see sleep_in_loop. */
+    atomic_store_explicit(&w->waker_cpu, sched_getcpu(), memory_order_relaxed);
     atomic_store_explicit(&w->woken_ns, env_now_ns(w->sched->rt->env), memory_order_relaxed);
     wakeup_send(&w->wake);
 }

@@ -4,6 +4,7 @@
 #include "sched/worker.h"
 
 #include <malloc.h>
+#include <sched.h>
 
 #define MS 1000000ull
 
@@ -325,6 +326,51 @@ static void sleeping_thread_wakes_for_every_posted_item(void **state)
     world_stop(&k.world);
 }
 
+static void check_spin_score(struct thread *t, void *arg)
+{
+    struct world *world = arg;
+    assert_int_equal(worker_of_thread(t)->spin.score, 0);
+    atomic_store(&world->done, 1);
+}
+
+static void note_sleep(uv_prepare_t *prepare)
+{
+    struct world *world = prepare->data;
+    if (atomic_load(&container_of(prepare->loop, struct worker, loop)->asleep))
+        atomic_store(&world->count, 1);
+}
+
+static void setup_sleep_observer(struct world *world, struct worker *w)
+{
+    struct sender *sender = (struct sender *)(void *)world;
+    if (w->thread.index == THREAD_SYSTEM)
+        return;
+
+    w->spin = (struct spin){.limit_ns = 3600000 * MS}; /* every wait is short, but none has been counted */
+    uv_prepare_init(&w->loop, &sender->prepare);
+    sender->prepare.data = world;
+    uv_prepare_start(&sender->prepare, note_sleep);
+}
+
+static void a_wakeup_from_the_same_core_does_not_lead_to_spinning(void **state)
+{
+    (void)state;
+    struct sender sender = {.world.setup = setup_sleep_observer};
+    cpu_set_t usual, one;
+    CPU_ZERO(&one);
+    CPU_SET(sched_getcpu(), &one);
+    assert_int_equal(sched_getaffinity(0, sizeof usual, &usual), 0);
+    assert_int_equal(sched_setaffinity(0, sizeof one, &one), 0);
+    world_start(&sender.world, 1);
+
+    assert_true(world_reaches(&sender.world.count, 1));
+    thread_post_must(&sender.world.foreign, 1, check_spin_score, &sender.world);
+    assert_true(world_reaches(&sender.world.done, 1));
+
+    world_stop(&sender.world);
+    assert_int_equal(sched_setaffinity(0, sizeof usual, &usual), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -341,6 +387,7 @@ int main(void)
         cmocka_unit_test(threadless_worker_is_started_and_joined_manually),
         cmocka_unit_test(failed_start_is_reported_without_calling_the_stop_hook),
         cmocka_unit_test(sleeping_thread_wakes_for_every_posted_item),
+        cmocka_unit_test(a_wakeup_from_the_same_core_does_not_lead_to_spinning),
     };
     trims_before_main = atomic_load(&trims);
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -11,6 +11,20 @@ local spawn = require "dozor.runtime.spawn"
 local INT_MAX, INT_MIN = 2 ^ 31 - 1, -2 ^ 31
 local POSITIONS = { 2, -3, 0, 7, 200, -200, INT_MAX, -INT_MAX, INT_MIN }
 
+describe("the length of a list", function()
+  it("is right after every change, although LuaJIT remembers the previous one", function()
+    local list, length = {}, 0
+    local changes = { 1, 1, 1, -1, 0, 2, -2, 5, -1, -1, 3, -6 }
+    for step = 1, 3000 do
+      local wanted = step % 500 == 0 and 0 or math.max(length + changes[step % #changes + 1], 0)
+      for i = length + 1, wanted do list[i] = i end
+      for i = length, wanted + 1, -1 do list[i] = nil end
+      length = wanted
+      equal(#list, length)
+    end
+  end)
+end)
+
 describe("a fault of some versions of LuaJIT is absent", function()
   it("a sum in a local table survives a new branch of a hot handler", function()
     for _ = 1, 5 do -- which traces are compiled varies

@@ -100,14 +100,29 @@ local function notify(node, msg)
   pcall(dozor.cast, { name = NAME, node = node }, msg)
 end
 
-local function notify_others(msg)
+--- Returns the ids of the other nodes. The list comes from the system thread, so it is cached until a node
+--- comes or goes. A node that is not in the list yet is about to get the complete membership.
+local function other_nodes(state)
+  if state.other_nodes then return state.other_nodes end
+
+  local ids = {}
   for _, node in ipairs(dozor.cluster.nodes()) do
-    if node.id ~= dozor.node() then notify(node.id, msg) end
+    if node.id ~= dozor.node() then table.insert(ids, node.id) end
+  end
+  state.other_nodes = ids
+  return ids
+end
+
+local function notify_others(state, group, pid, has_joined)
+  for _, node in ipairs(other_nodes(state)) do
+    notify(node, { op = "changed", group = group, pid = pid, joined = has_joined })
   end
 end
 
 --- Sends this node's members to another node. With `needs_reply`, that node sends its own members back.
 local function send_members(state, node, needs_reply)
+  state.other_nodes = nil -- the node must get every later change
+
   local groups = {}
   for pid, member in pairs(state.here) do
     for group in pairs(member.groups) do
@@ -135,7 +150,7 @@ local function leave(state, pid, group)
   member.groups[group] = nil
   member.group_count = member.group_count - 1
   remove(state, group, pid)
-  notify_others { op = "changed", group = group, pid = pid, joined = false }
+  notify_others(state, group, pid, false)
 
   if member.group_count == 0 then
     dozor.demonitor(member.watch)
@@ -160,7 +175,7 @@ function ops.join(state, msg)
   member.groups[msg.group] = true
   member.group_count = member.group_count + 1
   add(state, msg.group, msg.pid, "here")
-  notify_others { op = "changed", group = msg.group, pid = msg.pid, joined = true }
+  notify_others(state, msg.group, msg.pid, true)
   return true
 end
 
@@ -288,11 +303,9 @@ end
 --- the exchange. A separate process waits for them, because two nodes may ping each other at the same time.
 local function request_members(state)
   local me, others = dozor.self(), {}
-  for _, node in ipairs(dozor.cluster.nodes()) do
-    if node.id ~= dozor.node() then
-      send_members(state, node.id, true)
-      others[#others + 1] = { name = NAME, node = node.id }
-    end
+  for _, node in ipairs(other_nodes(state)) do
+    send_members(state, node, true)
+    others[#others + 1] = { name = NAME, node = node }
   end
   if #others == 0 then return end
 
@@ -345,6 +358,7 @@ function M.handle_info(msg, state)
   if msg[EVENT] == "node_up" then
     send_members(state, msg.node_id, true)
   elseif msg[EVENT] == "node_down" then
+    state.other_nodes = nil
     forget_node(state, msg.node_id, {})
   elseif msg[EVENT] == "report" then
     send_reports(state)

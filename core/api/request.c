@@ -388,7 +388,7 @@ static int choose_thread(struct host *host, const struct spawn *s)
     if (s->flags & SPAWN_OWN_WORKER)
         return sched_add_worker(&host->sched, RANK_USER);
     uint32_t owner = s->name.s ? behaviors_thread(&host->behaviors, s->name.s, s->name.len) : 0;
-    return (int)(owner ? owner : host->rt.ports.spread(&host->rt, PID_NONE, s->name.s, s->name.len));
+    return (int)(owner ? owner : host->rt.ports.spread(&host->rt, PID_NONE, s->name.s, s->name.len, false));
 }
 
 static int spawn_local(struct host *host, struct thread *t, const struct spawn *s, struct msg **take,

@@ -205,7 +205,7 @@ static int thread_for(const struct start_server *s, const struct spawn *spawn)
     if (spawn->what == SPAWN_SUPERVISOR)
         return THREAD_SYSTEM;
     if (!(spawn->flags & SPAWN_OWN_WORKER))
-        return (int)s->rt->ports.spread(s->rt, spawn->parent, spawn->name.s, spawn->name.len);
+        return (int)s->rt->ports.spread(s->rt, spawn->parent, spawn->name.s, spawn->name.len, false);
     if (!host->add_thread)
         return ERR_SIMULATION;
     return host->add_thread(host->ctx, spawn->name.s, spawn->name.len, spawn_rank(spawn->flags));

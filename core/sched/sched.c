@@ -153,7 +153,7 @@ static uint32_t position_of(const struct rotations *r, uint64_t key)
 /* Each behaviour has its own rotation, and so has each supervisor for each behaviour. With a single one, the
  * children of two kinds that start alternately would divide an even number of workers between the kinds. A new
  * rotation takes its first position from the more general one, so that the first children are spread too. */
-static uint32_t spread(struct rt *rt, struct pid supervisor, const char *behavior, size_t len)
+static uint32_t spread(struct rt *rt, struct pid supervisor, const char *behavior, size_t len, bool repeats)
 {
     struct sched *s = rt->ports.sched;
     struct rotations *r = &s->rotations;
@@ -172,6 +172,8 @@ static uint32_t spread(struct rt *rt, struct pid supervisor, const char *behavio
         position = position_of(r, general);
     if (position == 0)
         position = r->new_first++;
+    if (repeats && !is_new)
+        position--;
     uint32_t thread = sched_rotate(s, &position);
 
     map_put_must(&r->next, own, (void *)(uintptr_t)position);

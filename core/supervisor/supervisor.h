@@ -47,6 +47,13 @@ struct root_order {
     struct pid owner;
 };
 
+/* The latest child for which the port `spread` has chosen a worker. */
+struct last_spread {
+    struct pid pid;
+    uint64_t behavior; /* the hash of its behaviour's name */
+    bool has_finished; /* it has exited with a normal reason */
+};
+
 struct supervisor {
     struct driver *driver;
     struct system_process *process;
@@ -87,6 +94,7 @@ struct supervisor {
     struct root_order order; /* `position` is guarded by system_processes_lock */
     struct buf path;
     struct buf epoch;
+    struct last_spread last_spread;
     struct mailbox early;    /* exit messages that arrived before the process's start reply (starts.c) */
     struct list requests;    /* struct pending_request */
     struct pid_map branches; /* the first pending request of each branch, by the branch's pid */

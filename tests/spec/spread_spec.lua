@@ -27,6 +27,40 @@ describe("a supervisor", function()
       dozor.supervisor.stop(name)
     end)
   end
+
+  it("spreads its lasting children, although short-lived ones start between them", function()
+    local sup = dozor.supervisor.start { strategy = "simple_one_for_one", child_template = { behavior = "blocker" } }
+    local lasting = {}
+    for i = 1, 8 do
+      lasting[i] = dozor.supervisor.start_child(sup)
+      dozor.supervisor.terminate_child(sup, select(2, dozor.supervisor.start_child(sup)))
+    end
+    expect_even(lasting)
+    dozor.supervisor.stop(sup)
+  end)
+
+  it("spreads a behaviour, although short-lived children of another start in between", function()
+    local sup, lasting = dozor.supervisor.start { children = {} }, {}
+    for i = 1, 8 do
+      lasting[i] = dozor.supervisor.start_child(sup, { id = "c" .. i, behavior = "blocker" })
+      dozor.supervisor.start_child(sup, { id = "brief", behavior = "gated" })
+      dozor.supervisor.terminate_child(sup, "brief")
+    end
+    expect_even(lasting)
+    dozor.supervisor.stop(sup)
+  end)
+
+  it("moves on to the next worker after a child that has failed", function()
+    local template = { behavior = "blocker", restart = "temporary" }
+    local sup = dozor.supervisor.start { strategy = "simple_one_for_one", child_template = template }
+    local failed = dozor.supervisor.start_child(sup)
+    local worker = worker_of(failed)
+    dozor.kill(failed)
+    wait_until(function() return dozor.supervisor.count_children(sup).active == 0 end)
+
+    equal(worker_of((dozor.supervisor.start_child(sup))), 3 - worker)
+    dozor.supervisor.stop(sup)
+  end)
 end)
 
 describe("a pool", function()

@@ -113,7 +113,7 @@ static uint32_t choose(lua_State *L, struct vm *vm, const struct spawn *s)
     if (lua_toboolean(L, ARG_NODE)) { /* `spread` */
         if (home)
             vm_raise(L, ERR_ARGUMENT, "spread: a behaviour table cannot be moved to another worker");
-        return rt->ports.spread(rt, PID_NONE, s->name.s, s->name.len);
+        return rt->ports.spread(rt, PID_NONE, s->name.s, s->name.len, false);
     }
 
     return home ? home : rt->ports.choose_thread(rt->ports.ctx, vm->thread);

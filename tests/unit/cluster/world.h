@@ -66,9 +66,10 @@ static inline bool place_waits(struct cluster *c, const char *path, size_t path_
 
 /* --- callbacks --- */
 
-static inline uint32_t world_spread(struct rt *rt, struct pid supervisor, const char *behavior, size_t len)
+static inline uint32_t world_spread(struct rt *rt, struct pid supervisor, const char *behavior, size_t len,
+                                    bool repeats)
 {
-    (void)rt, (void)supervisor, (void)behavior, (void)len;
+    (void)rt, (void)supervisor, (void)behavior, (void)len, (void)repeats;
     return 1;
 }
 

@@ -140,7 +140,7 @@ static void children_are_spread_over_the_workers(void **state)
     struct rt *rt = &f->host->core.rt;
     unsigned seen = 0;
     for (int i = 0; i < 50; i++) {
-        uint32_t thread = rt->ports.spread(rt, PID_NONE, "quiet", 5);
+        uint32_t thread = rt->ports.spread(rt, PID_NONE, "quiet", 5, false);
         assert_in_range(thread, THREAD_WORKER, 2);
         seen |= 1u << thread;
     }

@@ -285,7 +285,7 @@ static void a_worker_in_a_long_turn_counts_as_loaded(void **state)
 static uint32_t spread_to(struct world *world, uint32_t supervisor, const char *behavior)
 {
     struct pid pid = supervisor ? (struct pid){0, supervisor, 1} : PID_NONE;
-    return world->rt.ports.spread(&world->rt, pid, behavior, strlen(behavior));
+    return world->rt.ports.spread(&world->rt, pid, behavior, strlen(behavior), false);
 }
 
 static void first_children_of_behaviors_and_of_supervisors_get_different_workers(void **state)

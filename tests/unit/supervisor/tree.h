@@ -578,9 +578,10 @@ static inline void tree_count_placed(void *ctx, uint32_t node)
     (void)node;
 }
 
-static inline uint32_t tree_spread(struct rt *rt, struct pid supervisor, const char *behavior, size_t len)
+static inline uint32_t tree_spread(struct rt *rt, struct pid supervisor, const char *behavior, size_t len,
+                                   bool repeats)
 {
-    (void)supervisor, (void)behavior, (void)len;
+    (void)supervisor, (void)behavior, (void)len, (void)repeats;
     return 1 + container_of(rt, struct tree, runtime.rt)->spread++ % 2;
 }
 

@@ -104,6 +104,21 @@ describe("unusual arguments", function()
     raises("supervisor_not_found", S.start_child, dozor.self(), kid "x")
     S.stop("no_such_name")
   end)
+  it("a page of children is counted anew after children have been removed", function()
+    local kids = {}
+    for i = 1, 8 do kids[i] = kid("k" .. i) end
+    local sup = S.start { children = kids }
+    local function id_after(count) return S.children(sup, { after = count, limit = 1 })[1].id end
+    equal(id_after(3), "k4")
+
+    -- Each step removes a child before, after or at the start of the previous page.
+    local steps = { { "k2", 3, "k5" }, { "k7", 3, "k5" }, { "k5", 4, "k8" }, { "k8", 3, "k6" }, { "k1", 1, "k4" } }
+    for _, step in ipairs(steps) do
+      S.terminate_child(sup, step[1])
+      equal(id_after(step[2]), step[3])
+    end
+    S.stop(sup)
+  end)
   it("children can be listed in pages", function()
     local kids = {}
     for i = 1, 10 do kids[i] = kid("k" .. i) end

@@ -24,6 +24,9 @@ struct sup_child *children_first(const struct sup *s);
 struct sup_child *children_last(const struct sup *s);
 struct sup_child *children_next(const struct sup *s, const struct sup_child *c);
 struct sup_child *children_before(const struct sup *s, const struct sup_child *c);
+/* Returns the child that has `index` children before it, which must exist. It continues from its previous result,
+ * so that listing all children page by page takes linear time. */
+struct sup_child *children_at(struct sup *s, uint32_t index);
 struct sup_child *children_by_pid(const struct sup *s, struct pid pid);
 /* Iterates over the nodes on which children run. Set *it to 0 first. Returns NULL at the end. */
 const struct sup_node *children_next_node(const struct sup *s, uint32_t *it);

@@ -7,6 +7,8 @@ set(build_luajit ${CMAKE_COMMAND} -E env CC=${CMAKE_C_COMPILER} ${CMAKE_CURRENT_
 if(DOZOR_LUAJIT_SOURCE)
   list(APPEND build_luajit --source ${DOZOR_LUAJIT_SOURCE})
 endif()
+file(GLOB_RECURSE luajit_recipe CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/luajit/*)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${luajit_recipe}) # a new patch needs a new LuaJIT
 dz_fetch(luajit DOZOR_LUAJIT_SOURCE ${build_luajit})
 
 # Builds a module of Lua from its sources, which are not held to dozor's standard of C.

@@ -260,7 +260,8 @@ describe("the soft limit", function()
         end
       end, {}, { monitor = true })
       equal(down_reason(ref), "out_of_memory")
-      truthy(megabytes <= 64, "an end at the limit, not at " .. megabytes .. " MB")
+      -- After a survey just below the limit, the next one is an eighth of the limit later (set_alarm).
+      truthy(megabytes <= 72, "an end at the limit, not at " .. megabytes .. " MB")
     end
   end)
 
@@ -285,6 +286,28 @@ describe("the soft limit", function()
     equal(dozor.supervisor.child(sup, neighbour.id).pid, neighbour.pid)
     dozor.supervisor.stop(sup)
   end)
+end)
+
+describe("garbage", function()
+  local records, text = {}, ("x"):rep(20000)
+  for i = 1, 1000 do records[i] = { id = i, tags = { "north" } } end
+  local json = dozor.json.encode(records)
+
+  for name, allocate in pairs {
+    messages = function() dozor.send(dozor.self(), records) return dozor.receive() end,
+    JSON = function() return dozor.json.decode(json) end,
+    ["long strings"] = function(i) return (i .. text):upper() end,
+    ["very long strings"] = function(i) return i .. text:rep(10) end,
+  } do
+    it("is collected long before the limit: " .. name, function()
+      collectgarbage()
+      local limit_kb = 4 * collectgarbage "count" + 4096
+      for i = 1, 500 do
+        truthy(allocate(i))
+        truthy(collectgarbage "count" < limit_kb, "a heap of a few times the live objects")
+      end
+    end)
+  end
 end)
 
 describe("a large message", function()

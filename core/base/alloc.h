@@ -9,6 +9,7 @@
 #ifndef BASE_ALLOC_H
 #define BASE_ALLOC_H
 
+#include <malloc.h>
 #include <stddef.h>
 
 void *mem_alloc(size_t size);                   /* uninitialised; size 0 gives a unique pointer */
@@ -16,6 +17,14 @@ void *mem_zalloc(size_t count, size_t size);    /* zeroed; NULL when count * siz
 void *mem_realloc(void *p, size_t size);        /* on failure the old block stays valid */
 void *alloc_aligned(size_t align, size_t size); /* uninitialised; `align` is a power of two */
 void mem_free(void *p);                         /* accepts NULL */
+
+/* Returns free memory to the operating system. By itself, glibc returns only the end of its heap. */
+static inline void mem_give_back(void)
+{
+#ifdef __GLIBC__
+    malloc_trim(0);
+#endif
+}
 
 void *alloc_must(size_t size);
 void *zalloc_must(size_t count, size_t size);

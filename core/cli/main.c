@@ -3,6 +3,7 @@
  * Threads: the main thread, and one that takes its place for some commands.
  * Fails:   with exit code 2 after a usage error. */
 #include <errno.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -124,9 +125,22 @@ static int run(int argc, char **argv)
 /* libuv aborts if it cannot open the descriptors for its first loop. */
 #define MIN_OPEN_FILES 16
 
+#define MALLOC_KEEPS_BYTES (32 << 20) /* the most that glibc accepts as M_MMAP_THRESHOLD */
+
+/* Lets malloc reuse the blocks of long strings and messages. By default, glibc returns them to the kernel, and
+ * each page of the next one is a page fault. The library leaves this choice to the program that embeds it. */
+static void keep_large_blocks(void)
+{
+#ifdef __GLIBC__
+    mallopt(M_MMAP_THRESHOLD, MALLOC_KEEPS_BYTES);
+    mallopt(M_TRIM_THRESHOLD, MALLOC_KEEPS_BYTES);
+#endif
+}
+
 /* Flushes stdout at the end, so that a failed write changes the exit code. */
 int main(int argc, char **argv)
 {
+    keep_large_blocks();
     startup();
     fatal_install();
 

@@ -10,6 +10,8 @@
 #include <sys/auxv.h>
 #include <sys/mman.h>
 
+#include "base/alloc.h"
+
 /* --- the arena --- */
 
 /* An arena is mapped at the first free one of PLACES addresses, starting at FIRST. FIRST is far from the
@@ -128,37 +130,71 @@ void pack_close(struct pack *h)
         lj_alloc_destroy(h->ctx);
 }
 
-/* Reallocates a block when at least one of its old and new sizes is packed. */
-static void *move(struct pack *h, void *p, size_t old_size, size_t new_size)
+enum source { SLAB, LUAJIT, HEAP };
+
+/* LuaJIT's allocator maps and unmaps each block of 128 KiB or more, and trims its heap after smaller ones, so
+ * that every page of a long string is a page fault. The C library reuses such blocks. */
+static enum source source_of(const struct pack *h, size_t size)
 {
-    bool packed = pack_holds(h, old_size), packs = pack_holds(h, new_size);
-    if (packed && packs && pack_slab(h, old_size) == pack_slab(h, new_size))
-        return p;
+    return pack_holds(h, size) ? SLAB : h->max && size >= PACK_HUGE ? HEAP : LUAJIT;
+}
 
-    void *q = packs ? slab_alloc(pack_slab(h, new_size)) : h->large(h->ctx, NULL, 0, new_size);
-    if (!q)
-        return NULL;
-    memcpy(q, p, old_size < new_size ? old_size : new_size);
+/* Counts a change of the blocks in the C heap. A busy worker never trims that heap otherwise. */
+static void count_huge(struct pack *h, size_t freed, size_t taken)
+{
+    h->spare = h->spare + freed > taken ? h->spare + freed - taken : 0;
+    if (h->spare < PACK_SPARE)
+        return;
 
-    if (packed)
-        slab_free(pack_slab(h, old_size), p);
-    else
-        h->large(h->ctx, p, old_size, 0);
+    h->spare = 0;
+    mem_give_back();
+}
+
+/* Allocates or resizes a block that is not in a slab, before or after. */
+static void *resize(struct pack *h, enum source source, void *p, size_t old_size, size_t new_size)
+{
+    if (source == LUAJIT)
+        return h->large(h->ctx, p, old_size, new_size);
+
+    void *q = mem_realloc(p, new_size);
+    if (q)
+        count_huge(h, old_size, new_size);
     return q;
+}
+
+static void release(struct pack *h, void *p, size_t size)
+{
+    enum source source = source_of(h, size);
+    if (source == SLAB) {
+        slab_free(pack_slab(h, size), p);
+    } else if (source == LUAJIT) {
+        h->large(h->ctx, p, size, 0);
+    } else {
+        mem_free(p);
+        count_huge(h, size, 0);
+    }
 }
 
 void *pack_alloc(struct pack *h, void *p, size_t old_size, size_t new_size)
 {
-    if (!p)
-        return pack_holds(h, new_size) ? slab_alloc(pack_slab(h, new_size))
-                                       : h->large(h->ctx, NULL, 0, new_size);
-
-    if (new_size == 0 && pack_holds(h, old_size)) {
-        slab_free(pack_slab(h, old_size), p);
+    if (new_size == 0) {
+        if (p)
+            release(h, p, old_size);
         return NULL;
     }
 
-    if (pack_holds(h, old_size) || pack_holds(h, new_size))
-        return move(h, p, old_size, new_size);
-    return h->large(h->ctx, p, old_size, new_size);
+    enum source source = source_of(h, new_size);
+    if (p && source == source_of(h, old_size)) {
+        if (source != SLAB)
+            return resize(h, source, p, old_size, new_size);
+        if (pack_slab(h, old_size) == pack_slab(h, new_size))
+            return p;
+    }
+
+    void *q = source == SLAB ? slab_alloc(pack_slab(h, new_size)) : resize(h, source, NULL, 0, new_size);
+    if (p && q) {
+        memcpy(q, p, old_size < new_size ? old_size : new_size);
+        release(h, p, old_size);
+    }
+    return q;
 }

@@ -1,6 +1,6 @@
 /* pack.h - the allocator of a Lua state: small blocks are packed by size, without headers or gaps.
- * Owns:    the pages; LuaJIT's allocator owns the larger blocks. Under a simulator, an arena owns all
- *          blocks.
+ * Owns:    the pages. Larger blocks belong to LuaJIT's allocator, and the largest to the C heap. Under a
+ *          simulator, an arena owns all blocks.
  * Threads: the thread of the Lua state only.
  * Fails:   an allocation returns NULL when the heap or LuaJIT's allocator is out of memory.
  * Lua passes the size of a block when it frees the block, so sizes are not stored. */
@@ -30,13 +30,16 @@ void arena_close(struct arena *a);
 /* Implements lua_Alloc for an arena. */
 void *arena_alloc(void *arena, void *p, size_t old_size, size_t new_size);
 
-#define PACK_MAX  128u /* bytes; larger blocks go to LuaJIT's allocator */
-#define PACK_STEP 8u
+#define PACK_MAX   192u /* bytes, the hash part of a table with eight fields; larger blocks are not packed */
+#define PACK_STEP  8u
+#define PACK_HUGE  (32u << 10) /* blocks of at least this size come from the C heap, if packing is on */
+#define PACK_SPARE (64u << 20) /* once this much of them is free, it goes back to the operating system */
 
 struct pack {
     lua_Alloc large; /* allocates the blocks that are not packed */
     void *ctx;       /* the context of `large`; NULL: none */
     size_t max;      /* the largest packed block size; 0: packing is off */
+    size_t spare;    /* bytes of huge blocks that were freed, and have not been allocated again */
     /* PRNG state of LuaJIT's allocator, which probes for free addresses on some platforms */
     uint64_t random[4];
     struct slab slabs[PACK_MAX / PACK_STEP];

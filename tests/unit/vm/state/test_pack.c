@@ -91,6 +91,44 @@ static void blocks_keep_their_bytes_when_they_grow_and_shrink(void **state)
     tear_down(&r);
 }
 
+static void a_block_keeps_its_bytes_between_all_three_allocators(void **state)
+{
+    (void)state;
+    static const size_t sizes[] = {PACK_MAX, PACK_HUGE, 4 * PACK_HUGE, PACK_HUGE - 1, PACK_HUGE, 8, 0};
+    struct fixture r;
+    uint8_t *block = NULL;
+    size_t size = 0;
+    set_up_packed(&r);
+
+    for (size_t i = 0; i < sizeof sizes / sizeof sizes[0]; size = sizes[i++]) {
+        block = pack_alloc(&r.pack, block, size, sizes[i]);
+        assert_true(is_filled(block, size < sizes[i] ? size : sizes[i], (uint8_t)i));
+        if (block)
+            memset(block, (int)i + 1, sizes[i]);
+    }
+    assert_null(block);
+    tear_down(&r);
+}
+
+static void freed_huge_blocks_count_as_spare_until_they_are_reused_or_given_back(void **state)
+{
+    (void)state;
+    struct fixture r;
+    const size_t half = PACK_SPARE / 2;
+    set_up_packed(&r);
+    void *first = pack_alloc(&r.pack, NULL, 0, half), *second = pack_alloc(&r.pack, NULL, 0, half);
+
+    pack_alloc(&r.pack, first, half, 0);
+    assert_int_equal(r.pack.spare, half);
+    first = pack_alloc(&r.pack, NULL, 0, half);
+    assert_int_equal(r.pack.spare, 0);
+
+    pack_alloc(&r.pack, first, half, 0);
+    pack_alloc(&r.pack, second, half, 0);
+    assert_int_equal(r.pack.spare, 0);
+    tear_down(&r);
+}
+
 static const char script[] =
     "local t, s = {}, {} "
     "for round = 1, 5 do "
@@ -193,6 +231,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(blocks_keep_their_bytes_when_they_grow_and_shrink),
+        cmocka_unit_test(a_block_keeps_its_bytes_between_all_three_allocators),
+        cmocka_unit_test(freed_huge_blocks_count_as_spare_until_they_are_reused_or_given_back),
         cmocka_unit_test(lua_state_runs_and_closes_on_packed_blocks),
         cmocka_unit_test(under_a_simulator_nothing_is_packed),
         cmocka_unit_test(reopened_arena_reuses_the_previous_address),

@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 #define UTF8_MAX_BYTES 4
 #define UTF8_MARK      "\xef\xbb\xbf" /* the byte order mark, U+FEFF */
@@ -57,16 +58,32 @@ static inline size_t utf8_printable_len(const uint8_t *s, size_t len)
     return n > 0 && !utf8_is_control(utf8_code_point(s, n)) ? n : 0;
 }
 
+/* Returns the number of characters, or SIZE_MAX if the text is not valid UTF-8. */
+static inline size_t utf8_count(const uint8_t *s, size_t len)
+{
+    size_t count = len, at = 0;
+    while (at < len) {
+        for (uint64_t word; len - at >= sizeof word; at += sizeof word) { /* skips ASCII */
+            memcpy(&word, s + at, sizeof word);
+            if (word & 0x8080808080808080u)
+                break;
+        }
+        while (at < len && s[at] < 0x80)
+            at++;
+
+        for (size_t n; at < len && s[at] >= 0x80; at += n) {
+            n = utf8_len(s + at, len - at);
+            if (n == 0)
+                return SIZE_MAX;
+            count -= n - 1;
+        }
+    }
+    return count;
+}
+
 static inline bool utf8_is_valid(const uint8_t *s, size_t len)
 {
-    while (len > 0) {
-        size_t n = utf8_len(s, len);
-        if (n == 0)
-            return false;
-        s += n;
-        len -= n;
-    }
-    return true;
+    return utf8_count(s, len) != SIZE_MAX;
 }
 
 /* True if the character at `s` is a space of any width, a control character, a word joiner or a byte order

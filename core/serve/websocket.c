@@ -118,7 +118,16 @@ static bool is_valid_head(const struct websocket *w, const uint8_t *data, const 
 
 static void unmask(uint8_t *data, size_t len, const uint8_t mask[4])
 {
-    for (size_t i = 0; i < len; i++)
+    size_t i = 0;
+    uint32_t key, word;
+    memcpy(&key, mask, sizeof key);
+    for (; i + sizeof word <= len; i += sizeof word) { /* the compiler vectorises this loop */
+        memcpy(&word, data + i, sizeof word);
+        word ^= key;
+        memcpy(data + i, &word, sizeof word);
+    }
+
+    for (; i < len; i++)
         data[i] ^= mask[i % 4];
 }
 

@@ -12,8 +12,6 @@ M.hmac_sha256 = core.hmac_sha256
 M.random_bytes = core.random_bytes
 M.equal = core.secrets_equal
 
-local TO_URL = { ["+"] = "-", ["/"] = "_", ["="] = "" }
-local FROM_URL = { ["-"] = "+", ["_"] = "/" }
 local INVALID_CHARACTER = { hex = "%X", base64 = "[^%w+/=]", base64url = "[^%w_-]" }
 
 local function check_string(argument, value)
@@ -21,12 +19,11 @@ local function check_string(argument, value)
   return value
 end
 
---- Returns the decoded data if the text is exactly its encoding, and raises otherwise. OpenSSL's decoders are
---- lenient, so several strings would decode to the same signature (RFC 4648, section 3.5). The error does not
---- quote the text, which may be a credential.
+--- Returns the decoded data, or raises if there is none. The error does not quote the text, which may be a
+--- credential.
 ---@param encoding "hex"|"base64"|"base64url"
-local function check_canonical(encoding, text, data)
-  if data and M[encoding .. "_encode"](data) == text then return data end
+local function check_decoded(encoding, text, data)
+  if data then return data end
 
   local at = text:find(INVALID_CHARACTER[encoding])
   local reason = at and ("unexpected character at position %d"):format(at) or "wrong length or padding"
@@ -41,7 +38,7 @@ function M.hex_encode(data) return core.hex_encode(check_string("data", data)) e
 ---@return string
 function M.hex_decode(text)
   check_string("text", text)
-  return check_canonical("hex", text:lower(), core.hex_decode(text))
+  return check_decoded("hex", text, core.hex_decode(text))
 end
 
 ---@param data string
@@ -52,19 +49,18 @@ function M.base64_encode(data) return core.base64_encode(check_string("data", da
 ---@return string
 function M.base64_decode(text)
   check_string("text", text)
-  return check_canonical("base64", text, core.base64_decode(text))
+  return check_decoded("base64", text, core.base64_decode(text))
 end
 
 ---@param data string
 ---@return string
-function M.base64url_encode(data) return (M.base64_encode(data):gsub("[+/=]", TO_URL)) end
+function M.base64url_encode(data) return core.base64_encode(check_string("data", data), true) end
 
 ---@param text string
 ---@return string
 function M.base64url_decode(text)
   check_string("text", text)
-  local standard = text:gsub("[-_]", FROM_URL) .. ("="):rep(-#text % 4)
-  return check_canonical("base64url", text, core.base64_decode(standard))
+  return check_decoded("base64url", text, core.base64_decode(text, true))
 end
 
 return M

@@ -29,6 +29,12 @@ describe("a hash", function()
     end
   end)
 
+  it("does not depend on the previous key", function()
+    local of_empty_key = crypto.hmac_sha256("", "data")
+    truthy(crypto.hmac_sha256("key", "data") ~= of_empty_key)
+    equal(crypto.hmac_sha256("", "data"), of_empty_key)
+  end)
+
   it("accepts an empty key, and does not stop at a NUL byte", function()
     equal(hex(crypto.hmac_sha256("", "")), "b613679a0814d9ec772f95d778c35fc5ff1697c493715653c6c712144292c5ad")
     truthy(crypto.sha256 "a\0b" ~= crypto.sha256 "a\0c")
@@ -61,6 +67,19 @@ describe("an encoding", function()
     for code = 0, 255 do all = all .. string.char(code) end
     for _, name in ipairs { "hex", "base64", "base64url" } do
       for from = 1, 3 do equal(crypto[name .. "_decode"](crypto[name .. "_encode"](all:sub(from))), all:sub(from)) end
+    end
+  end)
+
+  it("refuses every other character at every place of a long text", function()
+    for name, invalid in pairs { hex = "%X", base64 = "[^%w+/]", base64url = "[^%w_-]" } do
+      local text = crypto[name .. "_encode"](("\0"):rep(48))
+      for code = 0, 255 do
+        local at = code % (#text - 2) + 1
+        for _, place in ipairs { 1, at, #text - 2 } do
+          local changed = text:sub(1, place - 1) .. string.char(code) .. text:sub(place + 1)
+          equal((pcall(crypto[name .. "_decode"], changed)), not changed:find(invalid))
+        end
+      end
     end
   end)
 

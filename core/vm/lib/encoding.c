@@ -1,8 +1,9 @@
 /* encoding.c - numbers and bytes as text. These functions need no host, so the store's agent has them too. */
-#include <openssl/err.h>
+#include <lj_buf.h>
+#include <lj_gc.h>
 #include <openssl/evp.h>
+#include <string.h>
 
-#include "base/ascii.h"
 #include "base/decimal.h"
 #include "base/utf8.h"
 #include "vm/state/lib.h"
@@ -15,60 +16,115 @@ static int format_number(lua_State *L)
     return 1;
 }
 
-/* base64_encode(data) -> text. LuaJIT limits a userdata to less than 2 GiB, so the lengths fit in an int. */
-static int base64_encode(lua_State *L)
+/* Returns `size` bytes of LuaJIT's buffer for building strings. It raises beyond 2 GiB, so lengths fit in an
+ * int. A string is shorter than that, so twice its length fits in an MSize. */
+static uint8_t *scratch(lua_State *L, size_t size)
 {
-    size_t len;
-    const unsigned char *data = (const unsigned char *)luaL_checklstring(L, 1, &len);
-    unsigned char *text = lua_newuserdata(L, (len + 2) / 3 * 4 + 1);
-    lua_pushlstring(L, (const char *)text, (size_t)EVP_EncodeBlock(text, data, (int)len));
+    return (uint8_t *)lj_buf_tmp(L, (MSize)size);
+}
+
+/* Unlike lua_pushlstring, runs the collector last, because a collection shrinks the buffer. */
+static int push_scratch(lua_State *L, const uint8_t *bytes, size_t len)
+{
+    GCstr *string = lj_str_new(L, (const char *)bytes, len);
+    setstrV(L, L->top++, string);
+    lj_gc_check(L);
     return 1;
 }
 
-/* base64_decode(text) -> data or nothing */
+/* base64_encode(data [, is_url]) -> text. The form for URLs has "-" and "_", and no padding. */
+static int base64_encode(lua_State *L)
+{
+    size_t len;
+    const uint8_t *data = (const uint8_t *)luaL_checklstring(L, 1, &len);
+    uint8_t *text = scratch(L, (len + 2) / 3 * 4 + 1);
+    size_t count = (size_t)EVP_EncodeBlock(text, data, (int)len);
+
+    if (lua_toboolean(L, 2)) {
+        count = (len * 4 + 2) / 3;
+        for (size_t i = 0; i < count; i++)
+            text[i] = text[i] == '+' ? '-' : text[i] == '/' ? '_' : text[i];
+    }
+    return push_scratch(L, text, count);
+}
+
+/* Converts base64url to base64, with up to three "=" after it. "+", "/" and "=" become an invalid character. */
+static void from_url(uint8_t *restrict out, const uint8_t *text, size_t len)
+{
+    for (size_t i = 0; i < len; i++) {
+        uint8_t c = text[i] == '+' || text[i] == '/' || text[i] == '=' ? '?' : text[i];
+        out[i] = c == '-' ? '+' : c == '_' ? '/' : c;
+    }
+    memset(out + len, '=', -len % 4);
+}
+
+/* base64_decode(text [, is_url]) -> data, or nothing unless the text is exactly its encoding. OpenSSL alone
+ * would skip white space at both ends, read "=" anywhere as zeros, and ignore the last bits. */
 static int base64_decode(lua_State *L)
 {
     size_t len;
-    const unsigned char *text = (const unsigned char *)luaL_checklstring(L, 1, &len);
+    const uint8_t *text = (const uint8_t *)luaL_checklstring(L, 1, &len);
+    bool is_url = lua_toboolean(L, 2);
+    size_t count = (len + 3) / 4 * 3;
+    uint8_t *data = scratch(L, is_url ? count + len + 3 : count), last_group[5];
+    if (len == 0)
+        return push_scratch(L, data, 0);
 
-    unsigned char *data = lua_newuserdata(L, len);
-    int count = EVP_DecodeBlock(data, text, (int)len);
-    if (count < 0)
+    if (is_url) {
+        from_url(data + count, text, len);
+        text = data + count;
+        len += -len % 4;
+    }
+    if (len % 4 || memchr(text, '=', len - 4) || EVP_DecodeBlock(data, text, (int)len) != (int)count)
         return 0;
 
-    if (count > 0) /* OpenSSL decodes the padding as zeros */
-        count -= (text[len - 1] == '=') + (text[len - 2] == '=');
-    lua_pushlstring(L, (const char *)data, (size_t)count);
-    return 1;
+    int padding = (text[len - 1] == '=') + (text[len - 2] == '=');
+    EVP_EncodeBlock(last_group, data + count - 3, 3 - padding);
+    return memcmp(last_group, text + len - 4, 4) ? 0 : push_scratch(L, data, count - (size_t)padding);
+}
+
+/* This function and the next use no table, so that the compiler can vectorise their callers' loops. */
+static inline uint8_t hex_digit(uint8_t value)
+{
+    return (uint8_t)(value + (value < 10 ? '0' : 'a' - 10));
+}
+
+/* Returns 0xff for a character that is not a hexadecimal digit. */
+static inline uint8_t hex_value(uint8_t c)
+{
+    uint8_t digit = (uint8_t)(c - '0'), letter = (uint8_t)((c | 0x20) - 'a');
+    uint8_t of_letter = letter < 6 ? (uint8_t)(letter + 10) : 0xff;
+    return digit < 10 ? digit : of_letter;
 }
 
 /* hex_encode(data) -> text in lower case */
 static int hex_encode(lua_State *L)
 {
-    size_t len;
-    const unsigned char *data = (const unsigned char *)luaL_checklstring(L, 1, &len);
+    const uint8_t *data = (const uint8_t *)luaL_checkstring(L, 1);
+    size_t len = lua_objlen(L, 1);
 
-    char *text = lua_newuserdata(L, 2 * len);
-    for (size_t i = 0; i < len; i++)
-        ascii_write_hex(text + 2 * i, 2, data[i]);
-    lua_pushlstring(L, text, 2 * len);
-    return 1;
+    uint8_t *text = scratch(L, 2 * len);
+    for (size_t i = 0; i < len; i++) {
+        uint8_t byte = data[i];
+        text[2 * i] = hex_digit(byte >> 4);
+        text[2 * i + 1] = hex_digit(byte & 15);
+    }
+    return push_scratch(L, text, 2 * len);
 }
 
 /* hex_decode(text) -> data or nothing */
 static int hex_decode(lua_State *L)
 {
-    size_t len;
-    const char *text = luaL_checklstring(L, 1, &len);
+    const uint8_t *text = (const uint8_t *)luaL_checkstring(L, 1);
+    size_t digits = lua_objlen(L, 1), len = digits / 2;
 
-    unsigned char *data = lua_newuserdata(L, len / 2);
-    if (!OPENSSL_hexstr2buf_ex(data, len / 2, &len, text, '\0')) {
-        ERR_clear_error(); /* otherwise this thread's next TLS call would report it */
-        return 0;
+    uint8_t *data = scratch(L, len), all_bits = 0;
+    for (size_t i = 0; i < len; i++) {
+        uint8_t high = hex_value(text[2 * i]), low = hex_value(text[2 * i + 1]);
+        all_bits |= high | low;
+        data[i] = (uint8_t)(high << 4 | low);
     }
-
-    lua_pushlstring(L, (const char *)data, len);
-    return 1;
+    return all_bits > 15 || digits % 2 ? 0 : push_scratch(L, data, len);
 }
 
 /* to_utf8(bytes) -> text, in which NUL and each byte that is not part of a valid character are percent-encoded.

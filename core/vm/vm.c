@@ -18,6 +18,7 @@
 #include "vm/codec/ready.h"
 #include "vm/process/handlers.h"
 #include "vm/hooks/interrupt.h"
+#include "vm/lib/crypto.h"
 #include "vm/lib/environment.h"
 #include "vm/lib/io.h"
 #include "vm/process/lib_timer.h"
@@ -499,6 +500,7 @@ void vm_free(struct vm *vm)
     slab_fini(&vm->procs);
     slab_pool_fini(&vm->blank);
     ready_fini(&vm->ready);
+    lib_crypto_free(vm);
     buf_fini(&vm->scratch);
     mem_free(vm->spare_measurement);
     buf_fini(&vm->met);

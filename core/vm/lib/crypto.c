@@ -1,7 +1,9 @@
 /* crypto.c - the hashes, random bytes and comparison of `dozor.crypto`, on OpenSSL. */
+#include "vm/lib/crypto.h"
+
+#include <openssl/core_names.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
-#include <openssl/hmac.h>
 #include <openssl/rand.h>
 
 #include "base/env.h"
@@ -12,6 +14,46 @@
 
 #define RANDOM_MAX 65536
 
+/* Choosing an algorithm costs OpenSSL more than hashing a short string, so a worker keeps its two contexts.
+ * This function and the next return NULL after a failure. */
+static EVP_MD_CTX *sha256_context(struct vm *vm)
+{
+    if (vm->sha256)
+        return vm->sha256;
+
+    EVP_MD_CTX *context = EVP_MD_CTX_new();
+    if (context && EVP_DigestInit_ex2(context, EVP_sha256(), NULL))
+        vm->sha256 = context;
+    else
+        EVP_MD_CTX_free(context);
+    return vm->sha256;
+}
+
+static EVP_MAC_CTX *hmac_context(struct vm *vm)
+{
+    if (vm->hmac)
+        return vm->hmac;
+
+    char digest[] = OSSL_DIGEST_NAME_SHA2_256;
+    OSSL_PARAM params[] = {OSSL_PARAM_utf8_string(OSSL_MAC_PARAM_DIGEST, digest, sizeof digest - 1),
+                           OSSL_PARAM_END};
+    EVP_MAC *mac = EVP_MAC_fetch(NULL, OSSL_MAC_NAME_HMAC, NULL);
+    EVP_MAC_CTX *context = mac ? EVP_MAC_CTX_new(mac) : NULL;
+    EVP_MAC_free(mac); /* the context has its own reference */
+
+    if (context && EVP_MAC_CTX_set_params(context, params))
+        vm->hmac = context;
+    else
+        EVP_MAC_CTX_free(context);
+    return vm->hmac;
+}
+
+void lib_crypto_free(struct vm *vm)
+{
+    EVP_MD_CTX_free(vm->sha256);
+    EVP_MAC_CTX_free(vm->hmac);
+}
+
 /* sha256(data) -> 32 bytes */
 static int sha256(lua_State *L)
 {
@@ -20,7 +62,9 @@ static int sha256(lua_State *L)
     size_t len;
     const void *data = vm_check_string(L, 1, "data", &len);
 
-    if (EVP_Digest(data, len, digest, &digest_len, EVP_sha256(), NULL) != 1)
+    EVP_MD_CTX *context = sha256_context(vm_state(L));
+    if (!context || !EVP_DigestInit_ex2(context, NULL, NULL) || !EVP_DigestUpdate(context, data, len) ||
+        !EVP_DigestFinal_ex(context, digest, &digest_len))
         return vm_raise(L, ERR_IO, "OpenSSL cannot compute SHA-256");
     lua_pushlstring(L, (const char *)digest, digest_len);
     return 1;
@@ -30,13 +74,14 @@ static int sha256(lua_State *L)
 static int hmac_sha256(lua_State *L)
 {
     unsigned char digest[EVP_MAX_MD_SIZE];
-    unsigned digest_len;
-    size_t key_len, len;
+    size_t digest_len, key_len, len;
     const void *key = vm_check_string(L, 1, "key", &key_len);
     const void *data = vm_check_string(L, 2, "data", &len);
 
-    /* The length of a LuaJIT string always fits in an int. */
-    if (!HMAC(EVP_sha256(), key, (int)key_len, data, len, digest, &digest_len))
+    /* A NULL key would select the previous one, but even an empty Lua string has an address. */
+    EVP_MAC_CTX *context = hmac_context(vm_state(L));
+    if (!context || !EVP_MAC_init(context, key, key_len, NULL) || !EVP_MAC_update(context, data, len) ||
+        !EVP_MAC_final(context, digest, &digest_len, sizeof digest))
         return vm_raise(L, ERR_IO, "OpenSSL cannot compute HMAC-SHA-256");
     lua_pushlstring(L, (const char *)digest, digest_len);
     return 1;

@@ -20,7 +20,7 @@ extern const luaL_Reg lib_activity[], lib_address[], lib_behavior[], lib_broadca
     lib_http[], lib_io[], lib_json[], lib_link[], lib_log[], lib_message[], lib_metrics[], lib_name[],
     lib_output[], lib_process[], lib_program[], lib_release[], lib_sim[], lib_snapshot[], lib_start[],
     lib_supervisor[], lib_timer[], lib_trace[], lib_uv[], lib_wait[], lib_yield[], lib_coverage[],
-    lib_profile[];
+    lib_profile[], lib_schema[];
 
 /* The functions that need no host, and which commands and the store's agent therefore have too. */
 extern const luaL_Reg lib_encoding[], lib_error_hostless[];

@@ -14,12 +14,12 @@ static void set_token(lua_State *L, const char *name, void *token)
 void vm_open_core(lua_State *L)
 {
     static const luaL_Reg *const lists[] = {
-        lib_activity, lib_address, lib_behavior,    lib_broadcast, lib_cluster,    lib_crypto,
-        lib_encoding, lib_durable, lib_environment, lib_error,     lib_events,     lib_tap,
-        lib_group,    lib_http,    lib_io,          lib_json,      lib_link,       lib_log,
-        lib_message,  lib_metrics, lib_name,        lib_output,    lib_process,    lib_program,
-        lib_release,  lib_sim,     lib_snapshot,    lib_start,     lib_supervisor, lib_timer,
-        lib_uv,       lib_wait,    lib_yield,       lib_trace,     lib_coverage,   lib_profile,
+        lib_activity,   lib_address,     lib_behavior, lib_broadcast, lib_cluster, lib_crypto,   lib_encoding,
+        lib_durable,    lib_environment, lib_error,    lib_events,    lib_tap,     lib_group,    lib_http,
+        lib_io,         lib_json,        lib_link,     lib_log,       lib_message, lib_metrics,  lib_name,
+        lib_output,     lib_process,     lib_program,  lib_release,   lib_sim,     lib_snapshot, lib_start,
+        lib_supervisor, lib_timer,       lib_uv,       lib_wait,      lib_yield,   lib_trace,    lib_coverage,
+        lib_profile,    lib_schema,
     };
 
     lua_newtable(L);

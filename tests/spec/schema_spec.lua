@@ -1,4 +1,5 @@
 --- schema_spec.lua - dozor.validate and dozor.object, with Lua values. http_routes_spec.lua checks each keyword with JSON.
+--- Covers: core/vm/lib/schema.c
 
 local dozor = require "dozor"
 local ffi = require "ffi"
@@ -114,5 +115,17 @@ describe("dozor.object", function()
     equal(verdict({ a = 1 }, dozor.object {}), "a is not allowed")
     contains(raises("bad_argument", dozor.object, { name = "string" }).message, "properties.name must be a schema")
     contains(raises("bad_argument", dozor.object, { "name" }).message, "maps field names to schemas")
+  end)
+end)
+
+describe("the length of a string", function()
+  it("counts characters, and finds an invalid byte, at every offset", function()
+    for offset = 0, 17 do
+      local before, after = ("a"):rep(offset), ("b"):rep(17 - offset)
+      equal(verdict(before .. "é€" .. after, { minLength = 19, maxLength = 19 }), "valid")
+      for _, invalid in ipairs { "\x80", "\xe2\x82", "é\xff" } do
+        contains(select(2, dozor.validate(before .. invalid .. after, {})).message, "must be valid UTF-8")
+      end
+    end
   end)
 end)

@@ -1,11 +1,10 @@
 --- schema.lua - validates Lua values against a subset of JSON Schema (draft 2020-12). Each keyword that is
---- supported has its standard meaning, and any other keyword is an error. Checking a valid value allocates
---- nothing and runs no metamethod. Only the schema's depth bounds the recursion, so a cycle does no harm.
+--- supported has its standard meaning, and any other keyword is an error. This module checks schemas and
+--- words the errors, and core/vm/lib/schema.c decides whether a value is valid.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
-local paths = require "dozor.runtime.path"
 local spelling = require "dozor.runtime.spelling"
 local util = require "dozor.runtime.util"
 
@@ -16,7 +15,7 @@ local MAX_INTEGER = 2 ^ 53 - 1 -- larger integers may have been rounded (RFC 749
 local SHOWN_KEY_BYTES = 64
 local MAX_TYPO_CANDIDATES = 32 -- bounds the cost of a suggestion for a hostile object
 
-local null, utf8_length = core.json_null, core.utf8_length
+local null, find_fault = core.json_null, core.schema_fault
 
 local TYPES = {
   array = "an array",
@@ -113,13 +112,14 @@ local function expects_list(rule)
 end
 
 --- Returns a rule: a checked copy of the schema, with `expects_list`, the set `allowed` for an enum, and the
---- fields that `compile_type` adds.
+--- fields that `compile_type` and `core.schema_prepare` add.
 function compile(schema, at, depth)
   if type(schema) == "boolean" then return schema end
   if type(schema) ~= "table" then check.fail(at, "a schema (a table or a boolean)", schema) end
   if depth > MAX_DEPTH then check.fail(at, ("nested at most %d levels deep"):format(MAX_DEPTH), schema) end
 
-  local rule = util.merge({}, check.options(at, schema, KEYWORDS))
+  -- `schema_prepare` replaces the first item, which is fastest to read from the array part.
+  local rule = util.merge({ false }, check.options(at, schema, KEYWORDS))
   if rule.type ~= nil then compile_type(rule, at) end
   if rule.enum ~= nil then
     check_list(at .. ".enum", "a list of strings, numbers, booleans or null", rule.enum, is_scalar, 1)
@@ -139,96 +139,13 @@ function compile(schema, at, depth)
   end
 
   rule.expects_list = expects_list(rule)
+  core.schema_prepare(rule)
   return rule
 end
 
 -- ------------------------------------------------------------------------------------------------- values --
 
-local function is_int64(value)
-  local ffi = require "ffi"
-  return ffi.istype("int64_t", value) or ffi.istype("uint64_t", value)
-end
-
---- Returns a table's JSON type: "object", "array", or nil if it is neither. An empty table is ambiguous
---- unless it is marked as a list. In a value from Lua, it counts as an array if the rule expects one. In
---- decoded JSON, every array is marked, so an unmarked empty table is an object.
-local function table_type(rule, value, source)
-  local names, others = 0, 0
-  for key in next, value do
-    if type(key) == "string" then
-      names = names + 1
-    else
-      others = others + 1
-    end
-  end
-  if names > 0 then return others == 0 and "object" or nil end
-
-  for i = 1, others do
-    if rawget(value, i) == nil then return nil end
-  end
-  if others > 0 or getmetatable(value) == core.json_list then return "array" end
-  return source == "lua" and rule.expects_list and "array" or "object"
-end
-
---- Returns the value's JSON type, in which an integer is a "number", or nil if JSON has no such value.
-local function type_of(rule, value, source)
-  local kind = type(value)
-  if kind == "string" or kind == "number" or kind == "boolean" then return kind end
-  if kind == "table" then return table_type(rule, value, source) end
-  if kind == "nil" or rawequal(value, null) then return "null" end
-  if kind == "cdata" and is_int64(value) then return "number" end
-end
-
---- Returns a number with the sign of `value - bound`. A 64-bit integer is split into two parts that doubles
---- represent exactly, because LuaJIT would convert the bound to an integer.
-local function difference(value, bound)
-  if type(value) == "number" then return value - bound end
-  local low = value % 2048
-  return tonumber(value - low) - bound + tonumber(low)
-end
-
---- The functions below return nil for a valid value. Otherwise they return the problem, and the path from the
---- value to the invalid field, such as ".seats[0]". `source` is "lua" or "json".
-local problem_of
-local PROBLEM_BY_TYPE = {}
-
 local function count_text(count, noun) return ("%d %s%s"):format(count, noun, count == 1 and "" or "s") end
-
-local function size_problem(size, min, max, noun)
-  if min and size < min then return "must have at least " .. count_text(min, noun) end
-  if max and size > max then return "must have at most " .. count_text(max, noun) end
-end
-
-function PROBLEM_BY_TYPE.number(rule, value)
-  local text = core.format_number
-  if not is_finite(tonumber(value)) then return "is out of range" end -- 1e999 is decoded as infinity
-
-  local min, max = rule.minimum, rule.maximum
-  if min and difference(value, min) < 0 then return "must be at least " .. text(min) end
-  if max and difference(value, max) > 0 then return "must be at most " .. text(max) end
-
-  local above, below = rule.exclusiveMinimum, rule.exclusiveMaximum
-  if above and difference(value, above) <= 0 then return "must be greater than " .. text(above) end
-  if below and difference(value, below) >= 0 then return "must be less than " .. text(below) end
-end
-
-function PROBLEM_BY_TYPE.string(rule, value)
-  local length = utf8_length(value)
-  if not length then return "must be valid UTF-8" end
-  if rule.format and not paths.is_id(value) then return "must have 1 to 255 bytes, and no NUL byte" end
-  return size_problem(length, rule.minLength, rule.maxLength, "character")
-end
-
-function PROBLEM_BY_TYPE.array(rule, list, source)
-  local size = #list
-  local wrong_size = size_problem(size, rule.minItems, rule.maxItems, "item")
-  if wrong_size or rule.items == nil then return wrong_size end
-
-  for i = 1, size do
-    local problem, path = problem_of(rule.items, list[i], source)
-    if problem then return problem, ("[%d]%s"):format(i - 1, path or "") end
-  end
-end
 
 local function path_segment(name) return "." .. name:sub(1, SHOWN_KEY_BYTES) end
 
@@ -271,55 +188,18 @@ local function missing_problem(rule, object, name)
   return "is required", path_segment(name)
 end
 
---- Of several invalid fields, the first in alphabetical order is reported, so that the same value always
---- gets the same error.
-function PROBLEM_BY_TYPE.object(rule, object, source)
-  local required, properties = rule.required, rule.properties
-  for i = 1, required and #required or 0 do
-    if rawget(object, required[i]) == nil then return missing_problem(rule, object, required[i]) end
-  end
-
-  local first, first_problem, first_path
-  for name, value in next, object do
-    if first == nil or name < first then
-      local field_rule = properties and properties[name]
-      if field_rule == nil then field_rule = rule.additionalProperties end
-      local problem, path = problem_of(field_rule, value, source)
-      if problem then
-        first = name
-        first_problem = problem
-        first_path = path
-      end
-    end
-  end
-  if first == nil then return nil end
-
-  local problem, path = typo_problem(rule, object)
-  if problem then return problem, path end
-  return first_problem, path_segment(first) .. (first_path or "")
-end
-
-local function is_allowed(allowed, value)
-  if type(value) == "nil" then return allowed[null] end
-  if type(value) ~= "cdata" then return allowed[value] end
-  local rounded = tonumber(value)
-  return allowed[rounded] and difference(value, rounded) == 0
-end
-
-local function type_problem(rule, value)
+local function foreign_problem(rule, value)
   local what = "a " .. type(value)
   if type(value) == "table" then what = "a table with holes, or with keys that are not all strings" end
   return ("must be %s, not %s"):format(rule.type_text or "a JSON value", what)
 end
 
---- Returns the problem with a value whose JSON type is not in `rule.types`. Returns nil if the value is a
---- whole number within range and the rule allows "integer", because `type_of` reports integers as "number".
-local function other_type_problem(rule, value, kind)
+--- Returns the problem with a value whose JSON type the rule does not allow.
+local function type_problem(rule, value)
   local types, is_too_large = rule.types, false
-  if kind == "number" and types.integer and tonumber(value) % 1 == 0 then
-    is_too_large = type(value) == "number" and math.abs(value) > MAX_INTEGER
-    if not is_too_large then return nil end
-  elseif kind == "string" and (types.integer or types.number) and value:find "^%-?%d+$" then
+  if type(value) == "number" then
+    is_too_large = types.integer and value % 1 == 0
+  elseif is_string(value) and (types.integer or types.number) and value:find "^%-?%d+$" then
     -- The JSON decoder returns an integer beyond 2^53 as a string of its digits.
     is_too_large = math.abs(tonumber(value) or math.huge) > MAX_INTEGER
   end
@@ -329,27 +209,51 @@ local function other_type_problem(rule, value, kind)
   return text:format(rule.type_text, MAX_INTEGER, MAX_INTEGER)
 end
 
-function problem_of(rule, value, source)
-  if rule == nil or rule == true then return nil end
-  if rule == false then return "is not allowed" end
+--- By fault: its problem. A table has the words before the keyword's limit, and the limit's unit.
+local PROBLEMS = {
+  exclusiveMaximum = { "must be less than" },
+  exclusiveMinimum = { "must be greater than" },
+  forbidden = "is not allowed",
+  format = "must have 1 to 255 bytes, and no NUL byte",
+  infinite = "is out of range", -- 1e999 is decoded as infinity
+  maxItems = { "must have at most", "item" },
+  maxLength = { "must have at most", "character" },
+  maximum = { "must be at most" },
+  minItems = { "must have at least", "item" },
+  minLength = { "must have at least", "character" },
+  minimum = { "must be at least" },
+  utf8 = "must be valid UTF-8",
+}
 
-  local kind, types = type_of(rule, value, source), rule.types
-  if not kind then return type_problem(rule, value) end
-  if types and not types[kind] then
-    local problem = other_type_problem(rule, value, kind)
-    if problem then return problem end
+--- Returns nil for a valid value. Otherwise returns the problem, and the path from the value to the invalid
+--- field, such as ".seats[0]".
+local function problem_of(rule, value, is_json)
+  local fault, key, inner_rule = find_fault(rule, value, is_json)
+  if not fault then return nil end
+
+  if fault == "items" then
+    local problem, path = problem_of(inner_rule, value[key], is_json)
+    return problem, ("[%d]%s"):format(key - 1, path or "")
+  elseif fault == "properties" then
+    local problem, path = typo_problem(rule, value)
+    if problem then return problem, path end
+    problem, path = problem_of(inner_rule, value[key], is_json)
+    return problem, path_segment(key) .. (path or "")
   end
 
-  if rule.allowed and not is_allowed(rule.allowed, value) then
-    return "must be one of " .. core.json_encode_lossy(rule.enum)
-  end
+  if fault == "required" then return missing_problem(rule, value, key) end
+  if fault == "foreign" then return foreign_problem(rule, value) end
+  if fault == "type" then return type_problem(rule, value) end
+  if fault == "enum" then return "must be one of " .. core.json_encode_lossy(rule.enum) end
 
-  local problem_by_type = PROBLEM_BY_TYPE[kind]
-  if problem_by_type then return problem_by_type(rule, value, source) end
+  local problem = PROBLEMS[fault]
+  if is_string(problem) then return problem end
+  local limit, unit = rule[fault], problem[2]
+  return problem[1] .. " " .. (unit and count_text(limit, unit) or core.format_number(limit))
 end
 
-local function error_of(rule, value, source, subject)
-  local problem, path = problem_of(rule, value, source)
+local function error_of(rule, value, is_json, subject)
+  local problem, path = problem_of(rule, value, is_json)
   if not problem then return nil end
 
   local field = path and path:gsub("^%.", "")
@@ -365,7 +269,7 @@ end
 ---@return fun(value: any): dozor.Error?
 function M.checker(schema, argument, subject)
   local rule = compile(schema, argument, 1)
-  return function(value) return error_of(rule, value, "lua", subject) end
+  return function(value) return error_of(rule, value, false, subject) end
 end
 
 --- Like `checker`, for decoded JSON, in which `{}` is not a list.
@@ -375,7 +279,7 @@ end
 ---@return fun(value: any): dozor.Error?
 function M.json_checker(schema, argument, subject)
   local rule = compile(schema, argument, 1)
-  return function(value) return error_of(rule, value, "json", subject) end
+  return function(value) return error_of(rule, value, true, subject) end
 end
 
 local rules = setmetatable({}, { __mode = "k" }) -- by schema
@@ -388,7 +292,7 @@ function M.validate(value, schema)
     rules[schema] = rule
   end
 
-  local err = error_of(rule, value, "lua", "the value")
+  local err = error_of(rule, value, false, "the value")
   if err then return nil, err end
   return true
 end

@@ -41,7 +41,7 @@ static int grow(struct buf *b, size_t need)
     return 0;
 }
 
-int buf_reserve(struct buf *b, size_t more)
+int buf_make_room(struct buf *b, size_t more)
 {
     ASSERT(b->len <= b->cap);
     if (more > SIZE_MAX - b->len)
@@ -60,17 +60,6 @@ void buf_reserve_must(struct buf *b, size_t room)
     ASSERT(!b->data && !b->limit);
     b->data = alloc_must(room);
     b->cap = room;
-}
-
-int buf_append(struct buf *b, const void *data, size_t len)
-{
-    int err = buf_reserve(b, len);
-    if (err || len == 0)
-        return err;
-
-    memcpy(b->data + b->len, data, len);
-    b->len += len;
-    return 0;
 }
 
 int buf_append_u8(struct buf *b, uint8_t v)

@@ -7,6 +7,7 @@
 
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 struct buf {
     uint8_t *data;
@@ -18,12 +19,29 @@ struct buf {
 void buf_init(struct buf *b);
 void buf_fini(struct buf *b);
 
+/* The part of buf_reserve that is not inlined. */
+int buf_make_room(struct buf *b, size_t more);
+
 /* Reserves space for `more` bytes after the current contents. */
-int buf_reserve(struct buf *b, size_t more);
+static inline int buf_reserve(struct buf *b, size_t more)
+{
+    return !b->limit && more <= b->cap - b->len ? 0 : buf_make_room(b, more);
+}
+
+static inline int buf_append(struct buf *b, const void *data, size_t len)
+{
+    int err = buf_reserve(b, len);
+    if (err || len == 0)
+        return err;
+
+    memcpy(b->data + b->len, data, len);
+    b->len += len;
+    return 0;
+}
+
 /* Like buf_reserve, but aborts when out of memory. Use it only to reserve a small, fixed size in an empty
  * buffer. */
 void buf_reserve_must(struct buf *b, size_t room);
-int buf_append(struct buf *b, const void *data, size_t len);
 int buf_append_u8(struct buf *b, uint8_t v);
 /* These functions append integers in big-endian order, the byte order of the wire protocol. */
 int buf_append_u16(struct buf *b, uint16_t v);

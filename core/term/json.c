@@ -253,17 +253,48 @@ static inline bool is_plain_ascii(char c)
     return (signed char)c >= 0x20 && c != '"' && c != '\\';
 }
 
-/* Returns the length of the longest prefix that is valid UTF-8 and needs no escapes. */
-static size_t plain_utf8_len(const char *s, size_t len)
+/* True if the eight bytes at `s` are all plain ASCII. Each subtraction sets a high bit only if it borrows. */
+static inline bool is_plain_word(const char *s)
 {
-    size_t at = 0;
-    while (at < len && ((uint8_t)s[at] >= 0x80 || is_plain_ascii(s[at]))) {
-        size_t n = utf8_len((const uint8_t *)s + at, len - at);
+    const uint64_t ones = 0x0101010101010101u;
+    uint64_t w;
+    memcpy(&w, s, sizeof w);
+    return !((w | (w - ' ' * ones) | ((w ^ '"' * ones) - ones) | ((w ^ '\\' * ones) - ones)) & 0x80 * ones);
+}
+
+/* Appends the longest prefix that is valid UTF-8 and needs no escapes, and returns its end. `out` must have room
+ * for the whole string. */
+static inline const char *copy_plain(struct buf *out, const char *s, const char *end)
+{
+    uint8_t *to = out->data + out->len;
+    for (;;) {
+        for (; end - s >= 8 && is_plain_word(s); s += 8, to += 8)
+            memcpy(to, s, 8);
+        while (s < end && is_plain_ascii(*s))
+            *to++ = (uint8_t)*s++;
+
+        size_t n = s < end && (uint8_t)*s >= 0x80 ? utf8_len((const uint8_t *)s, (size_t)(end - s)) : 0;
         if (n == 0)
             break;
-        at += n;
+        while (n--)
+            *to++ = (uint8_t)*s++;
     }
-    return at;
+
+    out->len = (size_t)(to - out->data);
+    return s;
+}
+
+/* Writes the rest of a string, which begins with a byte that needs an escape. Leaves room for the closing quote. */
+static __attribute__((noinline)) int write_escaped(struct buf *out, const char *s, const char *end)
+{
+    while (s < end) {
+        int err = write_escape(out, *s++);
+        err = err ? err : buf_reserve(out, (size_t)(end - s) + 1);
+        if (err)
+            return err;
+        s = copy_plain(out, s, end);
+    }
+    return OK;
 }
 
 int json_write_string(struct buf *out, const char *s, size_t len)
@@ -273,20 +304,12 @@ int json_write_string(struct buf *out, const char *s, size_t len)
     if (err)
         return err;
 
-    /* The room for a plain ASCII prefix is reserved, so it is copied without further checks. */
     out->data[out->len++] = '"';
-    while (s < end && is_plain_ascii(*s))
-        out->data[out->len++] = (uint8_t)*s++;
-
-    while (s < end && !err) {
-        const char *from = s;
-        s += plain_utf8_len(s, (size_t)(end - s));
-        err = buf_append(out, from, (size_t)(s - from));
-        if (!err && s < end)
-            err = write_escape(out, *s++);
-    }
-
-    return err ? err : put(out, '"');
+    s = copy_plain(out, s, end);
+    err = s < end ? write_escaped(out, s, end) : OK;
+    if (!err)
+        out->data[out->len++] = '"';
+    return err;
 }
 
 static int write_int(struct buf *out, int64_t v)

@@ -19,13 +19,16 @@ bool read_at_end(const struct read *r)
     return r->at == r->end;
 }
 
-/* Loads a big-endian number of `width` bytes. */
+/* Loads a big-endian number of 1, 2, 4 or 8 bytes. */
 static inline uint64_t load(const uint8_t *p, size_t width)
 {
-    uint64_t v = 0;
-    for (size_t i = 0; i < width; i++)
-        v = v << 8 | p[i];
-    return v;
+    if (width <= 2)
+        return width == 1 ? p[0] : (uint32_t)p[0] << 8 | p[1];
+
+    uint64_t high = (uint32_t)p[0] << 24 | (uint32_t)p[1] << 16 | (uint32_t)p[2] << 8 | p[3];
+    if (width == 4)
+        return high;
+    return high << 32 | ((uint32_t)p[4] << 24 | (uint32_t)p[5] << 16 | (uint32_t)p[6] << 8 | p[7]);
 }
 
 static inline size_t left(const uint8_t *p, const uint8_t *end)
@@ -172,11 +175,14 @@ static const uint8_t *tagged(uint8_t tag, const uint8_t *p, const uint8_t *end, 
         return wide_ext(p, end, v, (size_t)1 << (tag - 0xc7));
     case 0xcb:
         return float64(p, end, v);
-    case 0xcc:
+    case 0xcc: /* these are frequent, and a constant width makes each a single load */
+        return unsigned_int(p, end, v, 1);
     case 0xcd:
+        return unsigned_int(p, end, v, 2);
     case 0xce:
+        return unsigned_int(p, end, v, 4);
     case 0xcf:
-        return unsigned_int(p, end, v, (size_t)1 << (tag - 0xcc));
+        return unsigned_int(p, end, v, 8);
     case 0xd0:
     case 0xd1:
     case 0xd2:
@@ -379,7 +385,8 @@ int read_uint(struct read *r, uint64_t *v)
     return 0;
 }
 
-int read_number(struct read *r, double *v)
+/* Lists of numbers are read one call at a time, so the whole parser is inlined here. */
+__attribute__((flatten)) int read_number(struct read *r, double *v)
 {
     struct value value;
     const uint8_t *next = parse(r->at, r->end, &value);

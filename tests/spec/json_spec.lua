@@ -303,3 +303,16 @@ it_in_real_time("an installed lua-cjson takes precedence over the built-in one",
   os.remove(folder)
   equal(module, "installed")
 end)
+
+describe("a string in JSON", function()
+  it("is escaped, or refused, at every offset", function()
+    local written = { ['"'] = '\\"', ["\\"] = "\\\\", ["\31"] = "\\u001f", ["é"] = "é", ["\u{fffd}"] = "\u{fffd}" }
+    for offset = 0, 17 do
+      local before, after = ("a"):rep(offset), (" "):rep(17 - offset)
+      for character, text in pairs(written) do
+        equal(dozor.json.encode(before .. character .. after), '"' .. before .. text .. after .. '"')
+      end
+      equal(raises("bad_argument", dozor.json.encode, { "é", before .. "\xff" .. after }).path, "value[2]")
+    end
+  end)
+end)

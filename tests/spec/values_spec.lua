@@ -288,6 +288,21 @@ describe("an encoded message", function()
     local halves = { ("x"):rep(9 * 2 ^ 20), ("y"):rep(9 * 2 ^ 20) }
     equal(raises("bad_message", through_mailbox, { a = halves }).path, "message.a[2]")
   end)
+
+  it("has the same limit to the byte in a mailbox and in a direct call", function()
+    local pid = dozor.spawn { init = function() end, handle_call = function(list) return #list[1] end }
+    for _, size in ipairs { 2 ^ 16, 13 * 2 ^ 20, 2 ^ 24 - 6 } do
+      local list = { ("x"):rep(size) }
+      dozor.sleep(1) -- begins a time slice, so that the call is direct
+      equal(dozor.call(pid, list, 60000), size)
+      truthy(through_mailbox(list)[1] == list[1])
+    end
+
+    local too_long = { ("x"):rep(2 ^ 24 - 5) }
+    raises("bad_message", through_mailbox, too_long)
+    raises("bad_message", dozor.call, pid, too_long)
+    dozor.stop(pid)
+  end)
 end)
 
 -- A call to an idle process on the same worker copies tables without encoding them. A shape of table gets its

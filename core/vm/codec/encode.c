@@ -4,6 +4,7 @@
 #include <lj_tab.h>
 #include <string.h>
 
+#include "base/alloc.h"
 #include "base/decimal.h"
 #include "base/err.h"
 #include "base/utf8.h"
@@ -15,6 +16,8 @@
 #define TCDATA     10 /* LuaJIT's type number for cdata, which lua.h does not define */
 #define MAX_HEAD   5u /* the maximum header size of a string, list or map */
 #define MAX_NUMBER 9u
+#define TAKEN_BYTES                                                                                          \
+    (64u << 10) /* a message of this size takes over the scratch buffer, instead of copying it */
 
 /* A table that encloses the value being encoded. The chain of levels gives the value's path for errors. */
 struct level {
@@ -521,11 +524,19 @@ static struct encoder begin(lua_State *L, const char *what, unsigned flags, stru
     return e;
 }
 
-void encode_value(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out)
+/* The first `header` bytes of `out` do not count towards the limit. */
+static inline void encode_after(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out,
+                                size_t header)
 {
     struct encoder e = begin(L, what, flags, out);
+    e.limit += header; /* `grow` moves `end` */
     value(&e, stack_get(L, idx > 0 ? idx : lua_gettop(L) + 1 + idx), NULL);
     pause(&e);
+}
+
+void encode_value(lua_State *L, int idx, const char *what, unsigned flags, struct buf *out)
+{
+    encode_after(L, idx, what, flags, out, 0);
 }
 
 /* A buffer that has grown beyond VM_SCRATCH_MAX is freed, so that one large value does not pin memory. */
@@ -659,18 +670,35 @@ size_t encode_flat(struct vm *vm, const GCtab *t, uint8_t out[MSG_SMALL_ROOM])
     return count ? (size_t)(p - out) : 0; /* an empty table is encoded as a list */
 }
 
+/* Turns the buffer, which begins with room for a header, into a message. */
+static struct msg *take_as_message(struct buf *b, enum msg_kind kind)
+{
+    uint8_t *fitted = mem_realloc(b->data, b->len);
+    b->data = fitted ? fitted : b->data;
+    return msg_new_within(kind, b, b->data + sizeof(struct msg), b->len - sizeof(struct msg));
+}
+
 struct msg *encode_large_message(lua_State *L, struct thread *t, int idx, const char *what, unsigned flags,
                                  enum msg_kind kind)
 {
+    /* With a flag, Lua code may run and use the buffer too, so the buffer cannot become the message. */
     struct buf *b = encode_scratch(t->vm);
-    encode_value(L, idx, what, flags, b);
+    size_t header = flags ? 0 : sizeof(struct msg);
+    if (buf_reserve(b, header))
+        vm_raise(L, ERR_NOMEM, "out of memory");
+    b->len = header;
+    encode_after(L, idx, what, flags, b, header);
 
-    struct msg *m = b->len > MSG_SMALL_ROOM ? msg_new(kind, b->len) : thread_new_message(t, kind);
+    size_t len = b->len - header;
+    if (header && len >= TAKEN_BYTES)
+        return take_as_message(b, kind);
+
+    struct msg *m = len > MSG_SMALL_ROOM ? msg_new(kind, len) : thread_new_message(t, kind);
     if (!m)
         vm_raise(L, ERR_NOMEM, "out of memory");
 
-    memcpy(m->bytes, b->data, b->len);
-    m->len = (uint32_t)b->len;
+    memcpy(m->bytes, b->data + header, len);
+    m->len = (uint32_t)len;
     return m;
 }
 

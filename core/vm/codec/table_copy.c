@@ -7,12 +7,12 @@
 #include "vm/state/stack.h"
 #include "vm/state/state.h"
 
-#define MAX_DEPTH  32
-#define MAX_WEIGHT (1u << 20) /* approximate size limit in bytes; larger tables are encoded instead */
+#define MAX_DEPTH 32
 
 struct copying {
     lua_State *L;
-    int64_t bytes_left;
+    int64_t bytes_left; /* for tables and strings */
+    int64_t heap_left;  /* for tables; a string is shared, and so takes no memory */
 };
 
 static GCtab *copy(struct copying *c, const GCtab *t, int depth);
@@ -29,10 +29,8 @@ static inline bool copy_value(struct copying *c, TValue *v, int depth)
     uint32_t type = tvalue_type(v->u64);
     if (type <= T_NUMBER_MAX || type == T_NIL || type == T_TRUE || type == T_FALSE)
         return true;
-    if (type == T_STRING) {
-        uint32_t len = ((const GCstr *)tvalue_address(v->u64))->len;
-        return len <= COPY_STRING && charge_bytes(c, len);
-    }
+    if (type == T_STRING)
+        return charge_bytes(c, ((const GCstr *)tvalue_address(v->u64))->len);
 
     GCtab *inner = type == T_TABLE ? copy(c, tvalue_address(v->u64), depth + 1) : NULL;
     v->u64 = tvalue_of_table(inner);
@@ -63,7 +61,9 @@ static bool is_sequence(const GCtab *t)
 static GCtab *copy(struct copying *c, const GCtab *t, int depth)
 {
     uint32_t nodes = t->hmask ? t->hmask + 1 : 0;
-    if (depth > MAX_DEPTH || !charge_bytes(c, sizeof *t + t->asize * sizeof(TValue) + nodes * sizeof(Node)))
+    size_t bytes = sizeof *t + t->asize * sizeof(TValue) + nodes * sizeof(Node);
+    c->heap_left -= (int64_t)bytes;
+    if (depth > MAX_DEPTH || c->heap_left < 0 || !charge_bytes(c, bytes))
         return NULL;
 
     GCtab *duplicate = lj_tab_dup(c->L, t);
@@ -92,14 +92,17 @@ static GCtab *copy(struct copying *c, const GCtab *t, int depth)
 
 GCtab *table_copy_within(lua_State *L, const GCtab *t, uint32_t bytes)
 {
-    struct copying c = {L, bytes};
+    struct copying c = {L, bytes, bytes};
     return copy(&c, t, 1);
 }
 
 bool table_copy(lua_State *L, int idx)
 {
+    /* memory_admit accepts any value of up to an eighth of the worker's limit, and must judge a larger one. */
+    struct copying c = {L, COPY_BYTES, (int64_t)(vm_state(L)->memory.soft / 8)};
     lj_gc_check(L);
-    GCtab *duplicate = table_copy_within(L, tvalue_address(stack_get(L, idx)), MAX_WEIGHT);
+
+    GCtab *duplicate = copy(&c, tvalue_address(stack_get(L, idx)), 1);
     if (duplicate)
         stack_push(L, tvalue_of_table(duplicate));
     return duplicate;

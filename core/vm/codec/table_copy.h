@@ -11,9 +11,12 @@
 
 #include <lua.h>
 #include <stdbool.h>
+#include "term/types.h"
 #include "vm/state/layout.h"
 
-#define COPY_STRING 65536u /* maximum string length; longer strings go to the codec, which enforces limits */
+/* The size of the largest value that is copied, or shared if it is a string. Its encoding would take at most 9/8
+ * of this, so only the codec needs to enforce the limit of a message. */
+#define COPY_BYTES (TERM_MAX_BYTES / 8 * 7)
 
 /* Pushes a copy of the table at idx (a positive index). */
 bool table_copy(lua_State *L, int idx);

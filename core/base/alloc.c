@@ -8,6 +8,9 @@
 
 #include "base/assert.h"
 
+#define THREAD_CACHE_MAX                                                                                     \
+    1024u /* malloc takes smaller blocks from a thread's cache, which calloc does not use */
+
 void *mem_alloc(size_t size)
 {
     return malloc(size ? size : 1);
@@ -15,10 +18,17 @@ void *mem_alloc(size_t size)
 
 void *mem_zalloc(size_t count, size_t size)
 {
-    if (count == 0 || size == 0)
-        return calloc(1, 1);
     /* calloc also detects the overflow, but a sanitizer's calloc aborts instead of returning NULL. */
-    return count > SIZE_MAX / size ? NULL : calloc(count, size);
+    size_t bytes;
+    if (__builtin_mul_overflow(count, size, &bytes))
+        return NULL;
+    if (bytes > THREAD_CACHE_MAX)
+        return calloc(count, size);
+
+    void *p = mem_alloc(bytes);
+    if (p)
+        explicit_bzero(p, bytes); /* the compiler would turn malloc and memset into calloc */
+    return p;
 }
 
 void *mem_realloc(void *p, size_t size)

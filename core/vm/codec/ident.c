@@ -40,19 +40,25 @@ static const struct text *find(struct vm *vm, const char *s, size_t len)
     return e;
 }
 
-void ident_push_new(lua_State *L, const char *text, size_t len, struct pid pid)
+/* Pushes the text of a pid or a ref, and caches what parsing it would give. */
+static void push_parsed(lua_State *L, const char *text, size_t len, struct ref ident, bool is_ref)
 {
     lua_pushlstring(L, text, len);
     if (len >= VM_TEXT_MAX)
         return;
 
-    const char *s = lua_tostring(L, -1);
+    const char *s = strVdata(L->top - 1);
     struct text *e = &vm_state(L)->texts[slot_of(s)];
     e->address = s;
     e->len = (uint32_t)len;
-    e->is_ref = false;
-    e->ref.owner = pid;
+    e->is_ref = is_ref;
+    e->ref = ident;
     memcpy(e->text, text, len);
+}
+
+void ident_push_new(lua_State *L, const char *text, size_t len, struct pid pid)
+{
+    push_parsed(L, text, len, (struct ref){.owner = pid}, false);
 }
 
 void ident_learn(struct vm *vm, lua_State *L, int idx, struct pid pid)
@@ -179,7 +185,10 @@ void vm_push_ref(lua_State *L, struct ref ref)
 {
     char text[PID_TEXT_MAX];
     size_t len = ref_format(&vm_rt(L)->nodes, ref, text);
-    lua_pushlstring(L, text, len);
+    if (nodes_is_self(&vm_rt(L)->nodes, ref.owner.node)) /* most refs come back, to reply or to cancel */
+        push_parsed(L, text, len, ref, true);
+    else
+        lua_pushlstring(L, text, len);
 }
 
 bool vm_check_dest(lua_State *L, int idx, const char *argument, struct pid *pid)

@@ -211,6 +211,16 @@ describe("the service's metrics", function()
     contains(page(), "process_max_fds{} 7\n")
   end)
 
+  it("keep several labels apart, although a value has a NUL byte or is too long", function()
+    local counter = metrics.counter("pairs_of_labels", { labels = { "a", "b" } })
+    counter:inc { a = "x\0y", b = ("z"):rep(300) }
+    counter:inc { a = "x?y", b = ("z"):rep(256) }
+    for _, metric in ipairs(require("dozor.runtime.metrics").read()) do
+      if metric.name == "pairs_of_labels" then counter = metric end
+    end
+    equal(counter.series, { { labels = { "x?y", ("z"):rep(256) }, cells = { 2 } } })
+  end)
+
   it("list label values that are escaped alike as one series", function()
     local items = metrics.histogram("items", { labels = { "name" }, buckets = { 1 } })
     items:observe(1, { name = "\255" })

@@ -29,12 +29,20 @@ local function label_value(metric, labels, name)
   check.fail(("the label %s of %s"):format(name, metric.name), "a string, a number or a boolean", value)
 end
 
+--- LuaJIT compiles all of this but `gsub`, and a single label needs no new string.
+local function key_part(metric, labels, i)
+  local text = label_value(metric, labels, metric.labels[i])
+  if #text > LABEL_BYTES then text = text:sub(1, LABEL_BYTES) end
+  if text:find("\0", 1, true) then text = text:gsub("%z", "?") end
+  return text
+end
+
 local function key_of(metric, labels)
-  local values = {}
-  for i, name in ipairs(metric.labels) do
-    values[i] = label_value(metric, labels, name):sub(1, LABEL_BYTES):gsub("%z", "?")
+  local key = metric.labels[1] and key_part(metric, labels, 1) or ""
+  for i = 2, #metric.labels do
+    key = key .. "\0" .. key_part(metric, labels, i)
   end
-  return table.concat(values, "\0")
+  return key
 end
 
 local function check_labels(metric, labels)

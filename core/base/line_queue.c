@@ -23,6 +23,8 @@
 #define NOTE_BYTES      512u /* room for the line that reports the number of dropped lines */
 #define LOOK_EVERY_MS   100  /* how often a blocked writer checks whether the queue was abandoned */
 #define BUSY_WAIT_MS    2u   /* how long callers wait for another thread's write, which is usually brief */
+#define BURST_WRITES    4u
+#define BURST_PAUSE_NS  500000
 #define MAX_SPARE_BYTES (2u << 20) /* a larger buffer is freed once it is empty */
 
 enum fd_state { FD_READY, FD_BUSY, FD_FULL };
@@ -251,11 +253,32 @@ static void write_once(struct line_queue *q)
     consume(q, l, n < 0 ? l->batch.len - l->batch_done : (size_t)n);
 }
 
+/* How often the writer thread has emptied the queue in one millisecond. */
+struct burst {
+    uint64_t ms;
+    unsigned count;
+};
+
+/* Waking the writer thread costs more than formatting a line. During a burst it therefore sleeps briefly, without
+ * the lock, and then writes many lines at once. A line outside a burst is not delayed. */
+static void pause_in_burst(struct line_queue *q, struct burst *burst)
+{
+    uint64_t ms = now_ms();
+    *burst = (struct burst){ms, ms == burst->ms ? burst->count + 1 : 1};
+    if (burst->count < BURST_WRITES)
+        return;
+
+    pthread_mutex_unlock(&q->lock);
+    nanosleep(&(struct timespec){.tv_nsec = BURST_PAUSE_NS}, NULL);
+    pthread_mutex_lock(&q->lock);
+}
+
 /* Writing stops once the queue is abandoned, because the descriptor may then be closed and reused. */
 static void *run_writer(void *arg)
 {
     SIGNAL_STACK(NULL);
     struct line_queue *q = arg;
+    struct burst burst = {0};
 
     pthread_mutex_lock(&q->lock);
     while (q->state == QUEUE_OPEN) {
@@ -269,6 +292,8 @@ static void *run_writer(void *arg)
             pthread_mutex_unlock(&q->lock);
             output_wait(q->fd, LOOK_EVERY_MS);
             pthread_mutex_lock(&q->lock);
+        } else if (is_empty(q)) {
+            pause_in_burst(q, &burst);
         }
     }
 

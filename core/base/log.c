@@ -16,8 +16,9 @@
 #include "base/line_queue.h"
 #include "base/utf8.h"
 
-#define MAX_FIELDS      24
-#define MAX_VALUE_BYTES (16u * 1024u) /* longer messages and values are truncated with "..." */
+#define MAX_FIELDS       24
+#define USUAL_LINE_BYTES 512u
+#define MAX_VALUE_BYTES  (16u * 1024u) /* longer messages and values are truncated with "..." */
 
 static const char *const level_names[] = {"debug", "info", "warn", "error", "off"};
 
@@ -199,12 +200,23 @@ static const char *const colours[] = {"\33[2m", "\33[32m", "\33[33m", "\33[1;31m
 
 static void text_head(struct line *l, bool terminal, uint64_t ms, enum log_level level)
 {
-    char head[64];
-    unsigned day = (unsigned)(ms % 86400000u);
-    put(l, head,
-        (size_t)snprintf(head, sizeof head, "%02u:%02u:%02u.%03u %s%-5s%s ", day / 3600000u,
-                         day / 60000u % 60u, day / 1000u % 60u, day % 1000u, terminal ? colours[level] : "",
-                         log_level_name(level), terminal ? "\33[0m" : ""));
+    /* snprintf would take a quarter of the time of a short line. */
+    static const unsigned units_ms[] = {36000000, 3600000, 0, 600000, 60000, 0, 10000, 1000, 0, 100, 10, 1};
+    char clock[] = "00:00:00.000 ";
+    unsigned left = (unsigned)(ms % 86400000u);
+    for (size_t i = 0; i < sizeof units_ms / sizeof units_ms[0]; i++) {
+        if (units_ms[i]) {
+            clock[i] = (char)('0' + left / units_ms[i]);
+            left %= units_ms[i];
+        }
+    }
+    put_text(l, clock);
+
+    const char *name = log_level_name(level);
+    put_text(l, terminal ? colours[level] : "");
+    put_text(l, name);
+    put_text(l, strlen(name) < 5 ? " " : "");
+    put_text(l, terminal ? "\33[0m " : " ");
 }
 
 static void text_line(struct line *l, bool terminal, const char *text, const struct log_field *fields,
@@ -338,6 +350,7 @@ static void write_line(struct log_fd *to, enum log_level level, const char *text
     struct line l = {.err = 0};
     uint64_t ms = env_wall_ms(to->env);
     buf_init(&l.buf);
+    l.err = buf_reserve(&l.buf, USUAL_LINE_BYTES);
     copy_node(&l, to);
 
     if (to->json) {

@@ -4,11 +4,13 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local excerpt = require "dozor.runtime.excerpt"
+local table_new = require "table.new"
 
 local M = {}
 
 local write = core.log
 
+local USUAL_FIELDS = 8
 local MAX_TABLE_BYTES = 8192 -- approximate; a larger table is truncated
 
 --- Returns a field's value as text, and whether that text is JSON. A table is shown as JSON, in which a
@@ -39,13 +41,14 @@ local function write_line(level, text, fields)
     return
   end
 
-  local names, values, json, by_name = {}, {}, {}, {}
+  local names, by_name = table_new(USUAL_FIELDS, 0), table_new(0, USUAL_FIELDS)
   for name, value in pairs(fields) do
     names[#names + 1] = type(name) == "number" and core.format_number(name) or tostring(name)
     by_name[names[#names]] = value
   end
   table.sort(names)
 
+  local values, json = table_new(#names, 0), table_new(#names, 0)
   for i, name in ipairs(names) do
     values[i], json[i] = field_text(name, by_name[name])
   end

@@ -26,35 +26,49 @@ local M = { version = 1 }
 
 local SWEEP = { [true] = "sweep" } -- clients cannot forge it, because JSON has no boolean keys
 
--- The entries form a circular list in the order of their last use. head.next is the most recently used entry,
--- and head.prev the least.
+-- The keys form a circular list in the order of their last use: older[HEAD] is the most recently used key,
+-- and newer[HEAD] the least. An entry has no table of its own, which the collector would have to mark.
+-- `false` is a valid key, so these tables are compared with nil.
+local HEAD = {}
 
-local function unlink(entry)
-  entry.prev.next = entry.next
-  entry.next.prev = entry.prev
+local function reset(state)
+  state.values = {}
+  state.expiries = {} -- only of the keys that expire
+  state.older = { [HEAD] = HEAD }
+  state.newer = { [HEAD] = HEAD }
+  state.entries = 0
 end
 
-local function link_first(head, entry)
-  entry.prev = head
-  entry.next = head.next
-  head.next.prev = entry
-  head.next = entry
+local function unlink(state, key)
+  local older, newer = state.older[key], state.newer[key]
+  state.newer[older] = newer
+  state.older[newer] = older
 end
 
-local function remove(state, entry)
-  unlink(entry)
-  state.by_key[entry.key] = nil
+local function link_first(state, key)
+  local first = state.older[HEAD]
+  state.older[key], state.newer[key] = first, HEAD
+  state.older[HEAD], state.newer[first] = key, key
+end
+
+local function remove(state, key)
+  unlink(state, key)
+  state.values[key], state.expiries[key], state.older[key], state.newer[key] = nil, nil, nil, nil
   state.entries = state.entries - 1
 end
 
-local function find(state, key)
-  local entry = key ~= nil and state.by_key[key]
-  if not entry then return nil end
-  if entry.expires > dozor.now() then return entry end
-
-  remove(state, entry)
+local function expire(state, key)
+  remove(state, key)
   state.expired = state.expired + 1
-  return nil
+end
+
+local function contains(state, key)
+  if state.older[key] == nil then return false end
+  local expiry = state.expiries[key]
+  if expiry == nil or expiry > dozor.now() then return true end
+
+  expire(state, key)
+  return false
 end
 
 local function lifetime(ms)
@@ -67,49 +81,48 @@ end
 local ops = {}
 
 function ops.get(state, msg)
-  local entry = find(state, msg.key)
-  if not entry then
+  local key = msg.key
+  if not contains(state, key) then
     state.misses = state.misses + 1
     return nil
   end
 
   state.hits = state.hits + 1
-  unlink(entry)
-  link_first(state.head, entry)
-  return entry.value
+  unlink(state, key)
+  link_first(state, key)
+  return state.values[key]
 end
 
 function ops.put(state, msg)
-  check.key("key", msg.key)
+  local key = msg.key
+  check.key("key", key)
   local ttl = msg.ttl_ms ~= nil and lifetime(msg.ttl_ms) or state.ttl
 
-  local old = state.by_key[msg.key]
-  if old then remove(state, old) end
-
-  local entry = { key = msg.key, value = msg.value, expires = dozor.now() + ttl }
-  state.by_key[msg.key] = entry
-  link_first(state.head, entry)
-  state.entries = state.entries + 1
+  if state.older[key] == nil then
+    state.entries = state.entries + 1
+  else
+    unlink(state, key)
+  end
+  link_first(state, key)
+  state.values[key] = msg.value
+  state.expiries[key] = ttl < math.huge and dozor.now() + ttl or nil
 
   if state.entries > state.max_entries then
-    remove(state, state.head.prev)
+    remove(state, state.newer[HEAD])
     state.evicted = state.evicted + 1
   end
   return true
 end
 
 function ops.delete(state, msg)
-  local entry = find(state, msg.key)
-  if entry then remove(state, entry) end
-  return entry ~= nil
+  local was_there = contains(state, msg.key)
+  if was_there then remove(state, msg.key) end
+  return was_there
 end
 
 function ops.clear(state)
   local count = state.entries
-  state.by_key = {}
-  state.entries = 0
-  state.head.next = state.head
-  state.head.prev = state.head
+  reset(state)
   return count
 end
 
@@ -130,13 +143,7 @@ end
 
 M.init = dozor.behaviors.checked(check_options, function(options)
   options = options or {}
-  local head = {}
-  head.next = head
-  head.prev = head
   local state = {
-    head = head,
-    by_key = {},
-    entries = 0,
     max_entries = options.max_entries or 10000,
     ttl = lifetime(options.ttl_ms),
     sweep_ms = options.sweep_ms or 1000,
@@ -145,6 +152,7 @@ M.init = dozor.behaviors.checked(check_options, function(options)
     evicted = 0,
     expired = 0,
   }
+  reset(state)
 
   dozor.send_after(state.sweep_ms, dozor.self(), SWEEP)
   return state
@@ -169,14 +177,8 @@ function M.handle_info(msg, state)
   if type(msg) ~= "table" or msg[true] ~= "sweep" then return end
 
   local now = dozor.now()
-  local entry = state.head.prev
-  while entry ~= state.head do
-    local newer = entry.prev
-    if entry.expires <= now then
-      remove(state, entry)
-      state.expired = state.expired + 1
-    end
-    entry = newer
+  for key, expiry in pairs(state.expiries) do
+    if expiry <= now then expire(state, key) end
   end
 
   dozor.send_after(state.sweep_ms, dozor.self(), SWEEP)

@@ -15,7 +15,7 @@ local function byte_of(high, low) return string.char((high:byte() - 0xbc) * 64 +
 
 --- A stand-in in the user's own text is encoded too, or `decode` would change it.
 local function encode_sequence(sequence)
-  if core.utf8_length(sequence) and not sequence:find(STAND_IN) then return sequence end
+  if core.to_utf8(sequence) == sequence and not sequence:find(STAND_IN) then return sequence end
   return (sequence:gsub(".", stand_in_of))
 end
 

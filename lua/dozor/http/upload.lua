@@ -20,7 +20,6 @@ local OPTIONS = { "folder", "max_bytes", "min_free_bytes" }
 local DEFAULTS = { max_bytes = 100 * 2 ^ 20, min_free_bytes = 256 * 2 ^ 20 }
 local MAX_PARTS, MAX_TEXT_BYTES = 100, 2 ^ 20
 local MAX_NAME_BYTES = 255
-local COLLECTOR_STEP_KB = 4 -- for each string of a piece, which has 64 KiB
 local BYTES_PER_CHECK = 2 ^ 20 -- the free space is checked again after this much of a body
 
 --- One request's upload.
@@ -67,12 +66,7 @@ end
 ---@return string[]
 local function read_piece(from)
   local ok, piece = pcall(core_request.call, core.caller_of(from), core_request.READ_BODY)
-  if ok and not piece then return {} end
-  if ok then
-    -- The collector takes one small step for a string of any size, and would fall many megabytes behind.
-    collectgarbage("step", #piece * COLLECTOR_STEP_KB)
-    return piece
-  end
+  if ok then return piece or {} end
 
   if piece.code ~= "bad_format" and piece.code ~= "noproc" then error(piece, 0) end
   error(http_errors.invalid_input "the request body is incomplete or malformed")

@@ -120,7 +120,7 @@ function(dz_example name)
   dz_test(example/${name} LABELS release_only ${ARGN})
 endfunction()
 
-foreach(name meters utilities webhooks tickets chargers documents doors workflows)
+foreach(name meters utilities webhooks tickets chargers documents doors workflows locks)
   dz_example(${name}_tests LABELS first_tier COMMAND ${dozor} test ${examples}/${name})
 endforeach()
 

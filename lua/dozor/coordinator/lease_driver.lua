@@ -877,7 +877,7 @@ end
 ---@field last_valid_at? number Unix ms
 ---@field login_failure? { cause: string, since: number }
 ---@field other_stores? string[] node ids
----@field is_file? boolean the store is an SQLite file that other nodes can share; absent on 1.0.0
+---@field is_file? boolean the store is an SQLite file that other nodes can share
 
 --- Returns the state of the lease, for operators.
 ---@return dozor.coordinator.LeaseStatus

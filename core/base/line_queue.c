@@ -17,6 +17,7 @@
 
 #include "base/alloc.h"
 #include "base/buf.h"
+#include "base/log_tail.h"
 #include "base/output.h"
 #include "base/signal_stack.h"
 
@@ -73,8 +74,7 @@ struct line_queue {
     bool is_late; /* line_queue_wait has timed out */
 
     /* Only the log uses these. */
-    struct buf retained; /* the most recent lines, for `dozor logs` */
-    uint64_t total;      /* number of bytes pushed so far */
+    struct log_tail tail;
     size_t push_limit;
     size_t dropped;
 };
@@ -89,7 +89,7 @@ struct line_queue *line_queue_new(int fd)
     q->fd = fd;
     q->fd_kind = KIND_POLLED;
     q->push_limit = LINE_QUEUE_BYTES;
-    buf_init(&q->retained);
+    log_tail_init(&q->tail);
     for (int i = 0; i < LANE_COUNT; i++) {
         buf_init(&q->lanes[i].waiting);
         buf_init(&q->lanes[i].batch);
@@ -121,7 +121,7 @@ static void free_queue(struct line_queue *q)
         buf_fini(&q->lanes[i].waiting);
         buf_fini(&q->lanes[i].batch);
     }
-    buf_fini(&q->retained);
+    log_tail_fini(&q->tail);
 
     pthread_cond_destroy(&q->write_ended);
     pthread_cond_destroy(&q->has_work);
@@ -394,27 +394,11 @@ struct line_result line_queue_check(struct line_queue *q, enum line_lane lane, u
 
 /* ---------------------------------------------------------------------------------------------- the log -- */
 
-static void retain(struct line_queue *q, const void *line, size_t len)
-{
-    if (q->retained.len > 2 * LOG_KEPT_BYTES) {
-        const uint8_t *end =
-            memchr(q->retained.data + LOG_KEPT_BYTES, '\n', q->retained.len - LOG_KEPT_BYTES);
-        buf_consume(&q->retained, end ? (size_t)(end + 1 - q->retained.data) : q->retained.len);
-    }
-
-    /* If memory runs out, the retained lines are discarded rather than left with a gap. */
-    if (buf_append(&q->retained, line, len))
-        buf_clear(&q->retained);
-    q->total += len;
-}
-
 int line_queue_read(struct line_queue *q, uint64_t after, struct buf *out, uint64_t *total)
 {
     pthread_mutex_lock(&q->lock);
-    uint64_t newer = after < q->total ? q->total - after : 0;
-    size_t len = newer < q->retained.len ? (size_t)newer : q->retained.len;
-    int err = buf_append(out, q->retained.data + q->retained.len - len, len);
-    *total = q->total;
+    int err = log_tail_read(&q->tail, after, out);
+    *total = q->tail.total;
     pthread_mutex_unlock(&q->lock);
     return err;
 }
@@ -423,7 +407,7 @@ void line_queue_push(struct line_queue *q, const void *line, size_t len)
 {
     struct lane *l = &q->lanes[LANE_HOST];
     pthread_mutex_lock(&q->lock);
-    retain(q, line, len);
+    log_tail_add(&q->tail, line, len);
 
     /* After one dropped line, later ones are dropped too, until line_queue_take_dropped resets the count. */
     if (q->dropped || l->waiting.len + len > q->push_limit || !append(l, line, len))

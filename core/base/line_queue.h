@@ -22,7 +22,6 @@
 
 #define LINE_QUEUE_BYTES (16u << 20) /* the limit for line_queue_push */
 #define LINE_LANE_BYTES  (16u << 20) /* the limit of each lane for line_queue_write */
-#define LOG_KEPT_BYTES   (1u << 19)
 
 enum line_lane {
     LANE_HOST,     /* the log, or `print` */
@@ -75,8 +74,7 @@ uint64_t line_queue_backlog(struct line_queue *q, uint64_t *done);
 /* Raises the queue's limit to twice LINE_QUEUE_BYTES, to make room for the program's final log lines. */
 void line_queue_make_room(struct line_queue *q);
 /* Appends to `out` the retained lines from byte offset `after` onwards. Offsets count all bytes pushed since
- * the queue was created. Sets *total to the number of bytes pushed so far. The queue retains at least the
- * last LOG_KEPT_BYTES. */
+ * the queue was created. Sets *total to the number of bytes pushed so far. See log_tail.h. */
 int line_queue_read(struct line_queue *q, uint64_t after, struct buf *out, uint64_t *total);
 /* Returns the number of dropped lines and resets that count. If the queue has no space for a line reporting
  * the count, returns 0 and leaves the count unchanged. */

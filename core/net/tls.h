@@ -13,69 +13,19 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-#include <time.h>
 #include "base/buf.h"
-#include "base/log.h"
+#include "net/tls_files.h"
+#include "net/tls_secret.h"
 #include "term/build.h"
 
 /* The maximum number of bytes buffered for an accepted connection before its SSL object exists. */
 #define TLS_MAX_FIRST_RECORD 2048u
 
-struct tls_context;
-struct tls;
-
-/* Derives an external pre-shared key from the secret (HKDF with SHA-256). The secret itself is not stored. */
-int tls_context_new_secret(struct tls_context **out, const void *secret, size_t len);
-/* Also accepts diallers that use this second secret. This node still dials with the first. Call it at most
- * once, on a context from tls_context_new_secret. */
-int tls_context_accept_secret(struct tls_context *c, const void *secret, size_t len);
-/* PEM files. */
-struct tls_files {
-    const char *cert; /* the certificate and its chain */
-    const char *key;
-    const char *ca; /* the authorities whose certificates are accepted */
-};
-/* Both ends authenticate with certificates. Changed files are reloaded for new connections. If the new files
- * are unusable, the error is logged and the previous certificates stay in use. A warning is logged for
- * certificates that expire within TLS_WARN_DAYS. `why` receives the reason for ERR_CONFIG; it may be NULL. */
-#define TLS_WARN_DAYS 14
-int tls_context_new_files(struct tls_context **out, const struct tls_files *files, const struct log *log,
-                          char *why, size_t why_len);
-/* Like tls_context_new_files, for a server whose clients are browsers and devices. It also accepts TLS 1.2,
- * with ECDHE and AEAD only. If `ca` is NULL, clients are not asked for a certificate. */
-int tls_context_new_server(struct tls_context **out, const struct tls_files *files, const struct log *log,
-                           char *why, size_t why_len);
-/* Like tls_context_new_server, for a further certificate that only tls_context_offer uses. Unusable files are
- * no error: the reason is logged, and the context has no certificate until the files have been corrected. */
-int tls_context_new_sni(struct tls_context **out, const char *cert, const char *key, const struct log *log);
-/* Reloads changed files. If the certificate is valid for the name that the client of `t` has asked for, gives
- * it to that session, and returns 1. Returns 0 if it is not, or ERR_NOMEM. Call it from a tls_chooser. */
-int tls_context_offer(struct tls_context *c, struct tls *t);
 void tls_context_delete(struct tls_context *c);
-/* Reloads changed files now, and warns about certificates that expire soon. Call this once a day. */
-void tls_context_check(struct tls_context *c);
-bool tls_context_has_certificates(const struct tls_context *c);
-
-#define TLS_MAX_CHAIN 8
-struct tls_certificate {
-    char name[160]; /* the subject */
-    const char *file;
-    time_t not_before, not_after;
-};
-/* Reloads changed files, and sets *chain to this node's certificate and its issuers. Returns their number,
- * which is 0 with a secret. *chain is valid until the next use of the context. */
-uint32_t tls_context_chain(struct tls_context *c, const struct tls_certificate **chain);
-/* Returns why the last reload has failed, or NULL if the context uses the files as they were last seen. The
- * text is valid until the next use of the context. */
-const char *tls_context_failure(const struct tls_context *c);
-/* Builds a list of { name, file, issued_at, expires_at }, with the times in Unix milliseconds. */
-void tls_build_chain(struct build *b, const struct tls_certificate *chain, uint32_t count);
 
 /* Bytes for the peer are appended to `wire`, which the caller owns and which must outlive the struct tls. */
 int tls_new(struct tls **out, struct tls_context *c, bool server, struct buf *wire);
 void tls_delete(struct tls *t);
-/* May replace the certificate of a server's session. An error code fails the handshake. */
-typedef int tls_chooser(void *ctx, struct tls *t);
 /* Makes tls_handshake call `choose` if the client asks for a name (SNI, RFC 6066). */
 void tls_set_chooser(struct tls *t, tls_chooser *choose, void *ctx);
 /* Supplies bytes received from the peer. Subsequent calls to tls_handshake and tls_read consume the bytes.

@@ -91,7 +91,7 @@ local LAYERS = {
 local THIRD_PARTY = {
   { "^lua", "^vm/", "^tools/" }, { "^lauxlib", "^vm/", "^tools/" }, { "^luv", "^vm/" },
   { "^uv%.h", "^base/wakeup", "^sched/", "^net/transport_uv", "^vm/lib/uv%.", "^serve/", "^host/", "^api/", "^cli/" },
-  { "^openssl", "^net/tls%.", "^serve/websocket%.", "^vm/state/behavior", "^vm/lib/crypto%.", "^vm/lib/encoding%." },
+  { "^openssl", "^net/tls", "^serve/websocket%.", "^vm/state/behavior", "^vm/lib/crypto%.", "^vm/lib/encoding%." },
 }
 
 local function may_include(folder, other)

@@ -20,7 +20,7 @@ struct certificates {
     char other_key[64];
 };
 
-static FILE *certificates_file(char path[64])
+static inline FILE *certificates_file(char path[64])
 {
     snprintf(path, 64, "/tmp/dozor-test-XXXXXX");
     int fd = mkstemp(path);
@@ -58,14 +58,14 @@ static X509 *certificates_sign(EVP_PKEY *key, const char *name, X509 *issuer, EV
     return x;
 }
 
-static void certificates_write_key(EVP_PKEY *key, char path[64])
+static inline void certificates_write_key(EVP_PKEY *key, char path[64])
 {
     FILE *file = certificates_file(path);
     assert_int_equal(PEM_write_PrivateKey(file, key, NULL, NULL, 0, NULL, NULL), 1);
     fclose(file);
 }
 
-static void certificates_write(X509 *x, char path[64])
+static inline void certificates_write(X509 *x, char path[64])
 {
     FILE *file = certificates_file(path);
     assert_int_equal(PEM_write_X509(file, x), 1);
@@ -74,7 +74,7 @@ static void certificates_write(X509 *x, char path[64])
 
 #define CERTIFICATES_YEAR (365 * 86400L)
 
-static inline void certificates_make(struct certificates *c)
+static inline inline void certificates_make(struct certificates *c)
 {
     EVP_PKEY *ca_key = EVP_EC_gen("P-256"), *key = EVP_EC_gen("P-256");
     X509 *ca = certificates_sign(ca_key, "test ca", NULL, ca_key, CERTIFICATES_YEAR, NULL);
@@ -91,7 +91,7 @@ static inline void certificates_make(struct certificates *c)
 
 /* Overwrites the certificate and key files with a new key and certificate from the same authority. Other
  * files are not changed. */
-static inline void certificates_renew(struct certificates *c, long valid_secs, const char *names)
+static inline inline void certificates_renew(struct certificates *c, long valid_secs, const char *names)
 {
     FILE *file = fopen(c->ca, "r");
     X509 *ca = PEM_read_X509(file, NULL, NULL, NULL);
@@ -111,7 +111,7 @@ static inline void certificates_renew(struct certificates *c, long valid_secs, c
     EVP_PKEY_free(key);
 }
 
-static void certificates_remove(struct certificates *c)
+static inline void certificates_remove(struct certificates *c)
 {
     unlink(c->cert);
     unlink(c->key);

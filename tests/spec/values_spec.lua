@@ -289,6 +289,21 @@ describe("an encoded message", function()
     equal(raises("bad_message", through_mailbox, { a = halves }).path, "message.a[2]")
   end)
 
+  it("takes no more memory in a direct call if its table was once much larger", function()
+    local once_large, replies = {}, {}
+    for i = 1, 10000 do once_large["key" .. i] = true end
+    for i = 2, 10000 do once_large["key" .. i] = nil end
+    local pid = dozor.spawn { init = function() end, handle_call = function() return once_large end }
+
+    collectgarbage()
+    local before_kb = collectgarbage "count"
+    for i = 1, 20 do replies[i] = dozor.call(pid, "get") end
+    collectgarbage()
+    truthy(collectgarbage "count" - before_kb < 1024) -- one copy of its capacity has 384 KB
+    equal(replies[20], { key1 = true })
+    dozor.stop(pid)
+  end)
+
   it("has the same limit to the byte in a mailbox and in a direct call", function()
     local pid = dozor.spawn { init = function() end, handle_call = function(list) return #list[1] end }
     for _, size in ipairs { 2 ^ 16, 13 * 2 ^ 20, 2 ^ 24 - 6 } do

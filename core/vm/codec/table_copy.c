@@ -7,7 +7,8 @@
 #include "vm/state/stack.h"
 #include "vm/state/state.h"
 
-#define MAX_DEPTH 32
+#define MAX_DEPTH   32
+#define SMALL_SLOTS 128u /* see is_mostly_empty */
 
 struct copying {
     lua_State *L;
@@ -54,6 +55,12 @@ static bool is_sequence(const GCtab *t)
     return size.only_indices && size.entries == size.largest;
 }
 
+/* A table keeps its capacity when its entries are removed, and so would each copy. */
+static inline bool is_mostly_empty(const GCtab *t, uint32_t slots)
+{
+    return slots > SMALL_SLOTS && tab_measure(t).entries < slots / 4;
+}
+
 /* Nothing here runs the garbage collector, so the copies are safe even though they are not on the stack yet.
  * As in the codec, the only metatable that survives is the mark of a list.
  * A copy has the layout of its original, whereas a decoded table does not. The layout decides `#` of a list with
@@ -63,7 +70,8 @@ static GCtab *copy(struct copying *c, const GCtab *t, int depth)
     uint32_t nodes = t->hmask ? t->hmask + 1 : 0;
     size_t bytes = sizeof *t + t->asize * sizeof(TValue) + nodes * sizeof(Node);
     c->heap_left -= (int64_t)bytes;
-    if (depth > MAX_DEPTH || c->heap_left < 0 || !charge_bytes(c, bytes))
+    if (depth > MAX_DEPTH || c->heap_left < 0 || !charge_bytes(c, bytes) ||
+        is_mostly_empty(t, t->asize + nodes))
         return NULL;
 
     GCtab *duplicate = lj_tab_dup(c->L, t);

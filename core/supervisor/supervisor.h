@@ -51,6 +51,7 @@ struct root_order {
 struct last_spread {
     struct pid pid;
     uint64_t behavior; /* the hash of its behaviour's name */
+    unsigned repeats;  /* how many children in a row before it have had its worker */
     bool has_finished; /* it has exited with a normal reason */
 };
 

@@ -50,6 +50,18 @@ describe("a supervisor", function()
     dozor.supervisor.stop(sup)
   end)
 
+  it("uses all workers for a long series of short-lived children", function()
+    local sup = dozor.supervisor.start { strategy = "simple_one_for_one", child_template = { behavior = "blocker" } }
+    local counts = { 0, 0 }
+    for _ = 1, 128 do
+      local pid, id = dozor.supervisor.start_child(sup)
+      counts[worker_of(pid)] = counts[worker_of(pid)] + 1
+      dozor.supervisor.terminate_child(sup, id)
+    end
+    equal(counts, { 64, 64 })
+    dozor.supervisor.stop(sup)
+  end)
+
   it("moves on to the next worker after a child that has failed", function()
     local template = { behavior = "blocker", restart = "temporary" }
     local sup = dozor.supervisor.start { strategy = "simple_one_for_one", child_template = template }

@@ -434,6 +434,7 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
     vm->idle_memory = vm->memory.used;
     if (!shared->simulation && !worker_of_thread(t)->is_protected)
         memory_set_limit(&vm->memory, shared->memory_mb);
+    pack_set_limit(&vm->pack, vm->memory.soft);
     atomic_store_explicit(&t->lua_bytes, vm->memory.used, memory_order_relaxed);
     atomic_store_explicit(&t->lua_live_bytes, 0, memory_order_relaxed);
 

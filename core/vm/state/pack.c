@@ -105,6 +105,7 @@ bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t
     PRNGState *random = (void *)h->random;
     bool room = true;
     h->max = simulated || top_address >> LUA_ADDRESS_BITS ? 0 : PACK_MAX;
+    h->spare_max = PACK_SPARE;
 
     /* Preallocate a page of each size, because LuaJIT crashes if it runs out of memory creating a state. */
     for (uint32_t i = 0; i < PACK_MAX / PACK_STEP; i++) {
@@ -118,6 +119,11 @@ bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t
     else
         h->ctx = lj_prng_seed_secure(random) ? lj_alloc_create(random) : NULL;
     return room && h->ctx;
+}
+
+void pack_set_limit(struct pack *h, size_t limit_bytes)
+{
+    h->spare_max = limit_bytes / 4 < PACK_SPARE ? limit_bytes / 4 : PACK_SPARE;
 }
 
 void pack_close(struct pack *h)
@@ -143,7 +149,7 @@ static enum source source_of(const struct pack *h, size_t size)
 static void count_huge(struct pack *h, size_t freed, size_t taken)
 {
     h->spare = h->spare + freed > taken ? h->spare + freed - taken : 0;
-    if (h->spare < PACK_SPARE)
+    if (h->spare < h->spare_max)
         return;
 
     h->spare = 0;

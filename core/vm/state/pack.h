@@ -36,10 +36,11 @@ void *arena_alloc(void *arena, void *p, size_t old_size, size_t new_size);
 #define PACK_SPARE (64u << 20) /* once this much of them is free, it goes back to the operating system */
 
 struct pack {
-    lua_Alloc large; /* allocates the blocks that are not packed */
-    void *ctx;       /* the context of `large`; NULL: none */
-    size_t max;      /* the largest packed block size; 0: packing is off */
-    size_t spare;    /* bytes of huge blocks that were freed, and have not been allocated again */
+    lua_Alloc large;  /* allocates the blocks that are not packed */
+    void *ctx;        /* the context of `large`; NULL: none */
+    size_t max;       /* the largest packed block size; 0: packing is off */
+    size_t spare;     /* bytes of huge blocks that were freed, and have not been allocated again */
+    size_t spare_max; /* PACK_SPARE, unless pack_set_limit has lowered it */
     /* PRNG state of LuaJIT's allocator, which probes for free addresses on some platforms */
     uint64_t random[4];
     struct slab slabs[PACK_MAX / PACK_STEP];
@@ -65,6 +66,8 @@ uintptr_t pack_top_address(void);
  * address. If `top_address` needs more bits, as on ARM64 kernels with 48-bit addresses, packing is disabled.
  * LuaJIT's allocator can find low addresses on such systems, but the C heap cannot. */
 bool pack_open(struct pack *h, struct slab_pool *pool, bool simulated, uintptr_t top_address);
+/* Keeps the free huge blocks, which smaller ones cannot reuse, to a quarter of the Lua state's limit. */
+void pack_set_limit(struct pack *h, size_t limit_bytes);
 /* Like a lua_Alloc, except for the type of the context. */
 void *pack_alloc(struct pack *h, void *p, size_t old_size, size_t new_size);
 /* Call after the Lua state has been closed. */

@@ -126,6 +126,10 @@ static void freed_huge_blocks_count_as_spare_until_they_are_reused_or_given_back
     pack_alloc(&r.pack, first, half, 0);
     pack_alloc(&r.pack, second, half, 0);
     assert_int_equal(r.pack.spare, 0);
+
+    pack_set_limit(&r.pack, 4 * half);
+    pack_alloc(&r.pack, pack_alloc(&r.pack, NULL, 0, half), half, 0);
+    assert_int_equal(r.pack.spare, 0);
     tear_down(&r);
 }
 

@@ -1,4 +1,4 @@
---- atomic_turns_spec.lua - where other Lua code can run on a worker during a turn. docs/look-up/processes.md has the same lists.
+--- atomic_turns_spec.lua - where other Lua code can run on a worker during a turn. docs/look-up/processes.md lists these places.
 
 local dozor = require "dozor"
 

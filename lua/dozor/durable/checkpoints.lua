@@ -8,7 +8,7 @@
 --- After a crash and during a stop, the child saves *eagerly*: before each reply.
 
 local core = require "dozor.core"
-local store = require "dozor.store.client"
+local room = require "dozor.store.room"
 local coordinator = require "dozor.routing.coordinator"
 local errors = require "dozor.runtime.errors"
 local log = require "dozor.log"
@@ -140,7 +140,7 @@ local function save_before_turn(activation, save)
 
   -- A stop's time limit may end the process during these waits. The message must then count as unhandled.
   core.set_unhandled(true)
-  store.await_room()
+  room.await_room()
   save(activation)
   core.set_unhandled(false)
 

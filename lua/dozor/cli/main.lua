@@ -9,6 +9,9 @@ local M = {}
 
 local FAILED, MISUSE = 1, 2
 
+--- The subcommands of `dozor state` in store.lua. The others must not pay for loading the store's engines.
+local ON_STORE = { restore = true, keep = true, schema = true }
+
 --- Commands that need no running node.
 ---@type dozor.control.Command[]
 local LOCAL = {
@@ -158,7 +161,7 @@ local function run(command, typed, folder)
   if command.name == "state" and options.where and words[1] ~= "ls" then
     refuse "--where is valid only with `dozor state ls`"
   end
-  local on_store = command.name == "state" and require("dozor.cli.store")[words[1]]
+  local on_store = command.name == "state" and ON_STORE[words[1]] and require("dozor.cli.store")[words[1]]
   if on_store and options.json then refuse("--json is not valid with `dozor state " .. words[1] .. "`") end
   if on_store then return on_store(words, options) end
   if command.name == "state" and (options.store or options.prefix) then

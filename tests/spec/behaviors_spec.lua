@@ -13,6 +13,18 @@ describe("the registry of behaviours", function()
     equal(dozor.behaviors.get("no_such_thing"), nil)
   end)
 
+  it("keeps no second copy of a long text that a file builds while it loads", function()
+    local source = [[
+      local text = ("x"):rep(5 * 2 ^ 20)
+      return { init = function() return #text end }
+    ]]
+    collectgarbage()
+    local before_kib = collectgarbage "count"
+    local behavior = require("dozor.runtime.behaviors").compile("spec_long", source, "spec_long.lua")
+    truthy(collectgarbage "count" - before_kib < 6 * 1024, "one copy")
+    equal(behavior.init(), 5 * 2 ^ 20)
+  end)
+
   it("registers a table; registering the same table again is allowed, a different one is not", function()
     local behavior = probe()
     dozor.behaviors.register("spec_behavior", behavior)

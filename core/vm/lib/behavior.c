@@ -1,5 +1,7 @@
 /* behavior.c - Lua functions that find, register and bind behaviours
  * (lua/dozor/runtime/behaviors.lua). */
+#include <lj_buf.h>
+
 #include "base/alloc.h"
 #include "base/err.h"
 #include "vm/codec/decode.h"
@@ -9,6 +11,8 @@
 #include "vm/state/lib.h"
 #include "vm/lib/name.h"
 #include "vm/state/state.h"
+
+#define LARGE_BUFFER_BYTES (1u << 20) /* see shrink_string_buffer */
 
 static struct behaviors *behaviors(lua_State *L)
 {
@@ -117,6 +121,20 @@ static int behavior_forget(lua_State *L)
 
     /* A file may define behaviour tables, whose cached callbacks would keep all its old modules alive. */
     handlers_forget_unused(vm_state(L));
+    return 0;
+}
+
+/* shrink_string_buffer(): LuaJIT builds each string, such as the text of a file, in one buffer. A collection only
+ * halves that buffer, so a state would keep a second copy of the largest file that its code has read. */
+static int shrink_string_buffer(lua_State *L)
+{
+    SBuf *buffer = &G(L)->tmpbuf;
+    if (sbufsz(buffer) <= LARGE_BUFFER_BYTES)
+        return 0;
+
+    while (sbufsz(buffer) > LARGE_BUFFER_BYTES / 4)
+        lj_buf_shrink(L, buffer);
+    mem_give_back();
     return 0;
 }
 
@@ -247,6 +265,7 @@ const luaL_Reg lib_behavior[] = {
     {"behavior_hash", behavior_hash},
     {"behavior_replace", behavior_replace},
     {"behavior_forget", behavior_forget},
+    {"shrink_string_buffer", shrink_string_buffer},
     {"set_everywhere", set_everywhere},
     {"next_setting", next_setting},
     {"c_behavior", c_behavior},

@@ -198,7 +198,11 @@ local function find(folders)
 
   local here = {}
   for _, node in ipairs(nodes) do
-    if not node.absent then here[#here + 1] = node end
+    if node.absent then
+      node.pipe:close()
+    else
+      here[#here + 1] = node
+    end
   end
   return here
 end
@@ -238,6 +242,10 @@ function M.find(folder, wanted)
   if ffi.C.geteuid() ~= 0 then return own end
   for _, node in ipairs(own) do
     if not wanted or M.is_called(node.name, wanted) or M.knows(node, wanted) then return own end
+  end
+
+  for _, node in ipairs(own) do
+    node.pipe:close() -- the wider search connects again
   end
 
   local folders = all_folders()

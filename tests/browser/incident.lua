@@ -98,6 +98,22 @@ case("data that cannot be renewed is not called live", function()
   see(".how", "live")
 end)
 
+case("a tab without animation frames changes its title", function()
+  page:run "window.requestAnimationFrame = () => {}; window.fetch = () => Promise.reject(new Error())"
+  page:wait_until "document.title.startsWith('Lost contact')"
+end)
+
+case("the rows of a long list are not called live when they are old", function()
+  S.start { name = "many", children = {} }
+  for n = 1, 21 do S.start_child("many", { id = "c" .. n, behavior = "machine" }) end
+  click('[aria-label="children of many"]', "")
+  see(".long .child", "c1")
+  page:run [[const real = fetch, now = Date.now; window.fetch = (url, options) => real(url.replace('query/children', 'query/none'), options)
+    Date.now = () => now() + 6000]]
+  see(".how", "as of")
+  S.stop "many"
+end)
+
 case("four children that keep restarting are four children", function()
   for n = 1, 4 do add_machine("m" .. n) end
   go "events"
@@ -121,6 +137,8 @@ case("a child that is gone, and a pool, lead to their errors", function()
   for _ = 1, 5 do pcall(dozor.call, pool, "blunt") end
   search "drills"
   see(".findings a:has(.sign.warn)", "blunt")
+  click(".findings a", "5 crashes of members")
+  see(".panel .facts", "5 crashes, the last at")
 end)
 
 case("long ids fit every view", function()
@@ -176,6 +194,22 @@ case("an action names its target and keeps the focus, and a reload keeps the vie
   reload()
   see(".panel h2", "plant/press")
   see(".ranking th", "memory")
+end)
+
+case("paging keeps the focus on the button that was pressed", function()
+  for n = 1, 51 do dozor.ref("accounts", ("p%02d"):format(n)):deposit(3) end
+  go "supervisor=accounts&where=balance=3"
+  click(".pager button", "Next")
+  see(".entities", "p26")
+  see("button:focus", "Next")
+end)
+
+case("a search names the nodes that have not responded", function()
+  page:run [[const real = fetch, reply = { found: [], silent: [{ node: 'b@h:1', why: 'is not responding' }] }
+    window.fetch = async (url, options) => url.startsWith('query/search') ? Response.json(reply) : real(url, options)]]
+  search "motor"
+  see(".banner", "Node b is not responding")
+  see(".empty", "Nothing on the other nodes")
 end)
 
 case("a wrong key is reported as wrong, and is not remembered", function()

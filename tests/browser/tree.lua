@@ -113,7 +113,7 @@ assert(page:run "return !document.body.innerHTML.includes('HIDDEN')")
 
 step "so does a child in a long list, and its folded supervisor names it"
 crash("meters", "meter-2", "no signal")
-page:wait_until "/restarted 1 time[^]*last crash .*no signal/.test(row('meter-2')?.innerText) && remarks('meters') === '1 restart · 1 failed' && !row('meter-1')"
+page:wait_until "/restarted 1 time[^]*last crash .*no signal/.test(row('meter-2')?.innerText) && remarks('meters') === '1 restart · 1 failed call or attempt' && !row('meter-1')"
 page:run "sup('meters').querySelector('.fold').click()"
 page:wait_until "/meter-2[^]*last crash .*no signal/.test(all('.long .child')[1]?.innerText) && row('meter-1').querySelector('.sign.ok')"
 

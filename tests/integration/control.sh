@@ -257,12 +257,82 @@ dashboard_stops_when_its_command_exits() {
   wait_until 30 refuses "$port" || fail "it is still there"
 }
 
+# start_role ROLE [OPTION...]: starts a node that differs from the others only in its environment.
+start_role() {
+  echo 'require("dozor").log.info "ready"; require("dozor").sleep "infinity"' | write role.lua
+  start "$1" env ROLE="$1" "$dozor" run --workers 1 "${@:2}" "$work/role.lua"
+  wait_until says "$1" ready || fail "$1 did not start"
+}
+
+# A relay without a node resets the connection, so the request needs a subshell, which SIGPIPE may end.
+is_relayed() { (answers "$1" "$2" " 200 ") 2>/dev/null; }
+
+dashboard_continues_only_through_the_same_service() {
+  local port staging twin key
+  port=$(free_port)
+  start_role staging
+  twin=$started
+  start_role staging
+  staging=$started
+  wait_until test -S "$work/dozor/local-$staging.sock" || fail "there is no socket"
+  start page "$dozor" dashboard --node "local-$staging" --port "$port"
+  wait_until says page Read-only || fail "no address"
+  key=$(grep -m 1 -o '?key=.*' "$work/page.log")
+
+  kill -9 "$staging"
+  wait_until says page "not using local-$twin, because it was already running" || fail "the twin was not refused"
+  start_role production
+  wait_until says page "not using local-$started, because its environment variable ROLE differs" || fail "production was not refused"
+  start_role staging
+  wait_until is_relayed "$port" "/query/now$key" || fail "it did not continue"
+  expect page "continuing through local-$started"
+  fetch "$port" "/query/events$key"
+  ! says fetched '"operator"' || fail "the failover was recorded as an operator's command"
+}
+
+dashboard_refuses_another_cluster_with_the_same_node_id() {
+  local id shop
+  id="a@127.0.0.1:$(free_port)"
+  start_role shop --node "$id"
+  shop=$started
+  wait_until "$dozor" status --node a >/dev/null 2>&1 || fail "it does not respond"
+  start page "$dozor" dashboard --node a
+  wait_until says page Read-only || fail "no address"
+
+  kill "$shop"
+  wait "$shop"
+  start_role bank --node "$id"
+  wait_until says page "not using $id, because its environment variable ROLE differs" || fail "it was not refused"
+}
+
+dashboard_responds_after_a_half_close() {
+  start_shop
+  wait_until test -S "$work/dozor/$node.sock" || fail "there is no socket"
+  start page "$dozor" dashboard --node "$node"
+  wait_until says page Read-only || fail "no address"
+  write half.lua <<'LUA'
+local dozor = require "dozor"
+local port, key = (...):match ":(%d+)/(.*)"
+local socket = dozor.uv.new_tcp()
+print((dozor.await(function(done)
+  socket:connect("127.0.0.1", tonumber(port), function()
+    socket:write(("GET /query/now%s HTTP/1.0\r\n\r\n"):format(key))
+    socket:shutdown()
+    socket:read_start(function(_, bytes) socket:close() done(bytes) end)
+  end)
+end, "infinity")))
+LUA
+  run 0 "$dozor" run "$work/half.lua" "$(head -n 1 "$work/page.log")"
+  expect out " 200 "
+}
+
 dashboard_has_the_log_lines_of_the_members_of_a_pool() {
   local port
   port=$(free_port)
   write pool.lua <<'LUA'
 local dozor = require "dozor"
 local program = { command = { "sh", "-c", "echo out of ink >&2; sleep 0.2; exit 3" } }
+dozor.supervisor.start { name = 'a "b', children = { { id = "\xe9", behavior = { init = function() dozor.log.info "odd id" end } } } }
 dozor.supervisor.start { name = "office", children = {
   { id = "printers", behavior = "pool", args = { { behavior = "program", args = { program }, size = 1 } } } } }
 dozor.sleep "infinity"
@@ -271,6 +341,8 @@ LUA
   wait_until 30 answers "$port" '/query/log?key=k&of=office/printers' 'program exited' 2>/dev/null || fail "no line"
   fetch "$port" '/query/log?key=k&of=office/printers'
   expect fetched "out of ink program=sh stream=stderr part_of=office/printers"
+  fetch "$port" '/query/log?key=k&of=a%20%22b/%F4%8F%BF%A9'
+  expect fetched "odd id"
   kill "$started"
   wait "$started" || fail "exit code $?"
 }
@@ -570,6 +642,9 @@ run_tests \
   metrics_show_the_backlog_and_lease_of_a_hung_store \
   programs_do_not_inherit_the_dashboard_key \
   dashboard_stops_when_its_command_exits \
+  dashboard_continues_only_through_the_same_service \
+  dashboard_refuses_another_cluster_with_the_same_node_id \
+  dashboard_responds_after_a_half_close \
   dashboard_has_the_log_lines_of_the_members_of_a_pool \
   nodes_of_a_config_listen_on_consecutive_ports \
   following_events_or_logs_does_not_time_out_when_idle \

@@ -552,6 +552,55 @@ describe("the dashboard's view of a failure", function()
     end)
   end)
 
+  it("has the init error for which a supervisor has given up, after an earlier crash", function()
+    with_accounts(function(page)
+      local has_started = false
+      local link = { handle_call = function(text) error(text) end, init = function()
+        if has_started then error "no database" end
+        has_started = true
+        return {}
+      end }
+      dozor.spawn(function()
+        local child = { id = "db", behavior = link, backoff = { first_ms = 1, max_ms = 1 } }
+        S.start { name = "cellar", restart_intensity = { max_restarts = 2 }, children = { child } }
+        dozor.call(S.child("cellar", "db").pid, "lost link")
+      end)
+
+      local gave_up = wait_until(function() return (page.get("search", { text = "db" }).found[1] or {}).gave_up end)
+      equal(gave_up.path, "cellar")
+      contains(gave_up.reason, "no database")
+      local line = gave_up.reason:match "dashboard_spec.lua:%d+:"
+      contains(page.get("why", { of = "cellar/db" }).found.traceback, line)
+      contains(require("dozor.dashboard.commands").read("why", { "cellar/db" }).text, line .. " in ")
+      require("dozor.inspect.queries").dismiss_root "cellar"
+    end)
+  end)
+
+  it("marks each pool whose members exit without a crash report", function()
+    with_accounts(function(page)
+      local program = { command = { "sh", "-c", "read call; exit 3" }, protocol = "jsonrpc" }
+      local function pool(id) return { id = id, behavior = "pool", args = { { behavior = "program", args = { program }, size = 1 } } } end
+      local sup = S.start { name = "office", children = { pool "pdf", pool "mail", pool "fax" } }
+      for _, id in ipairs { "pdf", "pdf", "mail" } do
+        truthy(not pcall(dozor.behaviors.get("program").call, S.child(sup, id).pid, "render", {}))
+      end
+
+      local function counts(children) return { children[1].member_crashes, children[2].member_crashes, children[3].member_crashes } end
+      local tree = wait_until(function()
+        for _, tree in ipairs(page.get("now").supervisors) do
+          if tree.path == "office" and tree.children[1].member_crashes == 2 and tree.children[2].member_crashes then return tree end
+        end
+      end)
+      equal({ counts(tree.children), tree.children[3].last_crash }, { { 2, 1 }, nil })
+      equal(counts(page.get("children", { of = tree.pid, path = "office" }).children), { 2, 1 })
+      contains(tree.children[1].last_crash.reason, "exited with code 3")
+      contains(page.get("search", { text = "mail" }).found[1].last_crash.reason, "exited with code 3")
+      equal(page.get("why", { of = "office/pdf" }).found.member_crashes.count, 2)
+      contains(require("dozor.dashboard.commands").read("why", { "office/pdf" }).text, "2 crashes of members, the last at")
+      S.stop(sup)
+    end)
+  end)
+
   it("counts each child of a row once, also across batches, and says where children have moved", function()
     local function batch(fields)
       local events = {}
@@ -597,6 +646,27 @@ describe("the dashboard's workflows", function()
       contains(last.error, "the bank is closed")
       equal(page.get("why", { of = child.to }).found.workflow.parent, "refunds/r1")
     end)
+  end)
+
+  it("are marked among the children if they have failed while their processes run", function()
+    with_refunds(function(page)
+      fail_refunds(1, 1)
+      local tree = wait_until(function()
+        for _, tree in ipairs(page.get("now").supervisors) do
+          if tree.path == "refunds" and tree.children[2].workflow then return tree end
+        end
+      end)
+      equal({ tree.children[1].workflow, tree.children[2].status, tree.children[2].workflow }, { nil, "running", "failed" })
+      equal(page.get("children", { of = tree.pid, path = "refunds", workflows = 1 }).children[2].workflow, "failed")
+    end)
+  end)
+
+  it("name the exit reason of a process that a step has called", function()
+    local records = require "dozor.inspect.workflow_records"
+    local cause = { code = "call_failed", message = "it exited", reason = { message = "RuntimeError" } }
+    local err = { code = "step_failed", message = "the step has failed: it exited", cause = cause }
+    equal(records.cause_of { step = "render", error = err }, "step render: it exited: RuntimeError")
+    equal(records.error_text(err, 100), "the step has failed: it exited: RuntimeError")
   end)
 
   it("are not cancelled beyond the count that was confirmed", function()

@@ -85,6 +85,11 @@ local function search_terms(given, node)
   local words = { given, escape(given) }
   local ok, target = pcall(find.maybe, given, node)
   if ok and target and target.child then words[#words + 1] = target.path end
+
+  for i = 1, #words do -- the log escapes quotes, backslashes and unprintable bytes
+    local logged = core.printable((words[i]:gsub('["\\]', "\\%0")))
+    if logged ~= words[i] then words[#words + 1] = logged end
+  end
   return words
 end
 M.words_for = search_terms

@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local crashes = require "dozor.inspect.crashes"
 local dashboard_commands = require "dozor.dashboard.commands"
 local find = require "dozor.inspect.find"
+local member_crashes = require "dozor.inspect.member_crashes"
 local nodes = require "dozor.control.nodes"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
@@ -25,6 +26,7 @@ local PAGE = 25 -- rows of a list or of a history
 local STEPS = 200 -- of a workflow's timeline
 local EVENTS = 200 -- of each node, in which a search looks for children that are gone
 local TEXT_BYTES, ROW_BYTES = 4000, 400 -- of one string or value, and of a state in a list
+local RECORDS_MS = 500 -- for the records of the workflows in a list of children
 local INFO_MS = 1000 -- the timeout of process.info, which does not reply during a long turn
 local LIST_MS = 30000 -- without an index, a page may need a scan of all records
 
@@ -50,16 +52,45 @@ end
 
 -- ---------------------------------------------------------------------------------------------- one child --
 
---- Sets `last_crash` in each of `owners`, from the path with the same index; see `crashes.of_paths`.
+local function add_crash(owner, crash)
+  crash.reason = text.line(text.reason(crash.reason), 200)
+  owner.last_crash = crashes.latest(owner.last_crash, crash)
+end
+
+--- Sets `last_crash` in each of `owners`, from the path with the same index; see `crashes.of_paths`. An owner
+--- whose `pool` is the pid of a pool also gets the count `member_crashes`.
 ---@param owners table[]
 ---@param of_paths string[]
 ---@param only? table<string, boolean> the nodes to ask
 function M.add_last_crashes(owners, of_paths, only)
   for _, reply in ipairs((nodes.query("last_crashes", of_paths, only, true))) do
     for i, crash in pairs(reply.value) do
-      crash.reason = text.line(text.reason(crash.reason), 200)
-      owners[i].last_crash = crashes.latest(owners[i].last_crash, crash)
+      add_crash(owners[i], crash)
     end
+  end
+
+  local pools, indexes = {}, {}
+  for i, owner in ipairs(owners) do
+    if owner.pool then
+      pools[#pools + 1], indexes[#indexes + 1] = owner.pool, i
+    end
+  end
+  for n, found in pairs(member_crashes.of(pools, only)) do
+    local i = indexes[n]
+    owners[i].member_crashes = found.count
+    add_crash(owners[i], { path = of_paths[i], at = found.at, reason = found.reason })
+  end
+end
+
+--- Sets `workflow` to "failed" or "stuck" in each of `children` that is such a workflow, whatever the status
+--- of its process. It reads their records.
+---@param supervisor string its path
+---@param children { id: string }[]
+function M.add_workflow_troubles(supervisor, children)
+  local function read(child) return workflow_records.read(paths.join(supervisor, child.id)) end
+  for i, workflow in pairs(store.is_open() and nodes.try_all(children, read, RECORDS_MS) or {}) do
+    if workflow.status == "failed" then children[i].workflow = "failed" end
+    if workflow_records.is_stuck(workflow) then children[i].workflow = "stuck" end
   end
 end
 
@@ -131,15 +162,29 @@ end
 
 -- ----------------------------------------------------------------------------------------------- searches --
 
---- Returns the paths of the children and supervisors named `word` whose exits a node remembers.
-local function departed_paths(word)
+--- Describes the supervisor that has given up at or above `path`, if `ended` is one.
+local function gave_up_of(ended, path)
+  local is_above = ended and (path .. "/"):sub(1, #ended.path + 1) == ended.path .. "/"
+  if not (is_above and ended.gave_up) then return nil end
+
+  local cause = type(ended.reason) == "table" and ended.reason.cause or ended.reason
+  return { path = ended.path, at = ended.at, reason = text.line(text.cause(cause), 200) }
+end
+
+--- Returns the results for the children and supervisors named `word` whose exits a node remembers, by path.
+local function departed(word)
   local found = {}
+  local function add(path, ended)
+    found[path] = found[path] or { path = path, status = "gone" }
+    found[path].gave_up = found[path].gave_up or gave_up_of(ended, path)
+  end
+
   for _, reply in ipairs((nodes.query("departed", { word = word, limit = EVENTS }, nil, true))) do
     local ended = reply.value.ended
-    if ended and (ended.path == word or paths.last(ended.path) == word) then found[ended.path] = true end
+    if ended and (ended.path == word or paths.last(ended.path) == word) then add(ended.path, ended) end
 
     for _, event in ipairs(reply.value.events) do
-      if event.path == word or event.child_id == word then found[event.path] = true end
+      if event.path == word or event.child_id == word then add(event.path, ended) end
     end
   end
   return found
@@ -149,27 +194,26 @@ end
 ---@param params { text: string? }
 local function search(params)
   local word = params.text or ""
-  local found, is_gone = {}, departed_paths(word)
-  for _, target in ipairs(find.all(word)) do
+  local found, gone = {}, departed(word)
+  local targets, silent = find.all(word)
+  for _, target in ipairs(targets) do
     local child = target.child or { status = "running" }
     if child.status ~= "absent" then
       local entry = { path = target.path, status = child.status, restarts = child.restarts }
       entry.is_entity = target.unit ~= nil and target.unit.id ~= false
+      entry.pool = child.pool
       table.insert(found, entry)
-      is_gone[target.path] = nil
+      gone[target.path] = nil
     end
   end
 
-  for _, path in ipairs(util.sorted_keys(is_gone)) do
-    table.insert(found, { path = path, status = "gone" })
-  end
-
+  util.append(found, util.sorted_values(gone, "path"))
   local page, of_paths = util.first(found, PAGE), {}
   for i, entry in ipairs(page) do
     of_paths[i] = entry.path
   end
   M.add_last_crashes(page, of_paths)
-  return { found = page }
+  return { found = page, silent = silent }
 end
 M.search = or_text(search)
 

@@ -7,6 +7,7 @@ local dashboard_commands = require "dozor.dashboard.commands"
 local contains_any = require("dozor.inspect.queries.log").contains_any
 local crashes = require "dozor.inspect.crashes"
 local entities = require "dozor.dashboard.entities"
+local find = require "dozor.inspect.find"
 local last_id = require("dozor.runtime.path").last
 local membership = require "dozor.health.membership"
 local messages = require "dozor.inspect.messages"
@@ -200,7 +201,7 @@ local function add_crashes(trees, only)
 end
 
 --- Sets `children` in each problem `work_failing` to the paths of the children that have failed last on each
---- node. Nothing else marks a pool whose members exit without a crash report, as programs do.
+--- node, so that the page can mark them.
 local function add_failing_children(problems, summaries)
   local by_parent = {}
   for _, work in ipairs(nodes.concat_replies(summaries, "recent_work")) do
@@ -211,6 +212,18 @@ local function add_failing_children(problems, summaries)
 
   for _, problem in ipairs(problems) do
     if problem.code == WORK_FAILING then problem.children = by_parent[problem.path] end
+  end
+end
+
+--- Marks the listed children of each supervisor that has failed or stuck workflows.
+local function add_workflow_troubles(sum)
+  local has_troubles = {}
+  for _, entry in ipairs(sum.work) do
+    has_troubles[entry.path] = entry.workflows and entry.workflows.failed + entry.workflows.stuck > 0
+  end
+
+  for _, tree in ipairs(sum.supervisors) do
+    if has_troubles[tree.path] then entities.add_workflow_troubles(tree.path, tree.children) end
   end
 end
 
@@ -246,6 +259,7 @@ function M.now(period, selected)
   add_failing_children(sum.problems, summaries)
   sum.counts = nodes.concat_replies(replies, "counts")
   sum.work = dashboard_work.describe(sum, replies, summaries)
+  add_workflow_troubles(sum)
   return sum
 end
 
@@ -284,7 +298,7 @@ local function page_of(of, after, limit, state)
 end
 
 --- Returns one page of a supervisor's children, or nil if the supervisor has exited. Their crashes are
---- found by `params.path`, which is the supervisor's.
+--- found by `params.path`, which is the supervisor's. With `params.workflows`, their records are read too.
 function queries.children(params)
   local list = {}
   local from = count_of(params.from, 1, 2 ^ 40)
@@ -299,10 +313,12 @@ function queries.children(params)
       restarts = child.restart_count,
       started_at = child.started_at,
       behavior = type(child.spec) == "table" and child.spec.behavior or nil,
+      pool = find.pool_of(child),
     }
   end
 
   add_crashes { { path = params.path or "", children = list } }
+  if params.workflows then entities.add_workflow_troubles(params.path or "", list) end
   return { from = from, children = list }
 end
 

@@ -38,6 +38,7 @@ local M = {}
 ---@field last_exit? any
 ---@field last_failure? any
 ---@field retry_in_ms? number
+---@field pool? dozor.Pid the same as `pid`, if the child is a pool
 
 --- Returns a child's record without the supervisor's internal fields.
 function M.plain(child)
@@ -53,7 +54,16 @@ function M.plain(child)
       last_exit = child.last_exit,
       last_failure = child.last_failure,
       retry_in_ms = child.retry_in_ms,
+      pool = M.pool_of(child),
     }
+end
+
+--- Returns the pid of a child that is a running pool, or nil.
+---@param child dozor.ChildRecord
+---@return dozor.Pid?
+function M.pool_of(child)
+  local is_pool = type(child.spec) == "table" and child.spec.behavior == "pool"
+  return is_pool and child.pid or nil
 end
 
 local function add_found(target, found)
@@ -245,12 +255,14 @@ end
 --- Returns every target that `word` may refer to, whereas `maybe` chooses one.
 ---@param word string
 ---@return dozor.inspect.Target[]
+---@return { node: string, why: string }[] silent the nodes that did not reply
 function M.all(word)
   local targets = { (descend(word)) }
-  for _, target in ipairs(merge((search(word)))) do
+  local replies, silent = search(word)
+  for _, target in ipairs(merge(replies)) do
     if not targets[1] or target.path ~= targets[1].path then table.insert(targets, target) end
   end
-  return targets
+  return targets, silent
 end
 
 --- Returns a hint to append to a "not found" message, or "". The word may begin with a misspelt supervisor,

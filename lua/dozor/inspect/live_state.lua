@@ -13,8 +13,9 @@ local LIVE_MS = 500
 --- Reads the state of a local process directly on its worker, bypassing its mailbox. Returns false if the
 --- process has no state.
 ---@param pid dozor.Pid
+---@param field? string read only this field of the state
 ---@return { behavior: string, state: any, live: true }|false
-function M.read(pid)
+function M.read(pid, field)
   local info, is_busy = nodes.try(process.info, pid, LIVE_MS)
   if is_busy then error("cannot read the live state: the process's worker thread is busy", 0) end
   if not info or not info.worker then return false end
@@ -24,7 +25,7 @@ function M.read(pid)
   local reader = nodes.try(function() return spawn.hidden("@inspect", {}, options) end, true, LIVE_MS)
   if not reader then error("cannot read the live state: the process's worker thread is busy", 0) end
 
-  local found = process.call(reader, { pid = pid, bytes = LIVE_BYTES }, LIVE_MS)
+  local found = process.call(reader, { pid = pid, bytes = LIVE_BYTES, field = field }, LIVE_MS)
   if not found then return false end
   return {
     behavior = info.behavior or "(table)",

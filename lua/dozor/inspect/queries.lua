@@ -16,6 +16,7 @@ local M = {
   history_page = records.history_page,
   last_crashes = require("dozor.inspect.crashes").of_paths,
   live_state = require("dozor.inspect.live_state").read,
+  member_crashes = require("dozor.inspect.member_crashes").of_node,
   pulse = require("dozor.inspect.pulse").keep,
   record = records.read,
   records = records.page,

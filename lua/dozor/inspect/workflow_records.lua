@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
+local errors = require "dozor.runtime.errors"
 local store = require "dozor.store.client"
 local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
@@ -18,6 +19,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local PEEK_MS = 800
+local CAUSE_BYTES = 200
 
 M.STATUSES = query_fields.STATUSES
 M.UNFINISHED = { "workflow.status", "in", { "running", "waiting", "paused" } }
@@ -162,11 +164,23 @@ function M.supervisors_everywhere()
   return found, silent
 end
 
+--- Returns why the process has exited whose failed call is `err` or one of its causes, or nil.
+local function exit_reason_in(err)
+  while type(err) == "table" and not (err.code == "call_failed" and err.reason ~= nil) do
+    err = err.cause
+  end
+  return type(err) == "table" and errors.reason_text(err.reason) or nil
+end
+
 --- Formats an error as one line without credentials. Its text may come from a client or another system.
 ---@param err any
 ---@param most integer bytes
 ---@return string
-function M.error_text(err, most) return text.line(core.redact(text.cause(err)), most) end
+function M.error_text(err, most)
+  local words, reason = text.cause(err), exit_reason_in(err)
+  if reason and not words:find(reason, 1, true) then words = words .. ": " .. reason end
+  return text.line(core.redact(words), most)
+end
 
 --- Describes why a workflow has failed or is stuck, in words that are the same for all with that problem.
 ---@param workflow dozor.workflow.Saved
@@ -179,13 +193,13 @@ function M.cause_of(workflow)
   end
 
   local is_bug = workflow.dozor_run and workflow.dozor_run.bug -- a row of `dozor.query` has no run
-  if is_bug or fields.code == "aborted" or not step then return M.error_text(err, 100) end
+  if is_bug or fields.code == "aborted" or not step then return M.error_text(err, CAUSE_BYTES) end
 
   if fields.code == "step_failed" and fields.cause ~= nil then
     err = fields.cause
     step = fields.step or step
   end
-  return ("step %s: %s"):format(text.line(step, 100), M.error_text(err, 100))
+  return ("step %s: %s"):format(text.line(step, 100), M.error_text(err, CAUSE_BYTES))
 end
 
 return M

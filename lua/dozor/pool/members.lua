@@ -12,6 +12,7 @@ local M = {}
 
 local OP = pool_requests.OP
 local FIRST_DELAY_MS, LAST_DELAY_MS = 100, 5000 -- the backoff for a member that keeps failing
+local REASON_BYTES = 4000 -- of the last crash
 
 --- Adds a slot, and starts its member.
 ---@param state dozor.pool.State
@@ -233,6 +234,26 @@ local function report_failed_start(slot, reason)
   core.end_work(errors.reason_text(type(reason) == "table" and reason.reason or reason))
 end
 
+---@class dozor.pool.MemberCrashes the abnormal exits and failed starts of a pool's members
+---@field count integer
+---@field at number when the last one occurred, in Unix ms
+---@field reason string of the last one
+---@field traceback? string likewise
+
+--- Keeps the exit for inspect/member_crashes.lua, unless it is normal or the pool has killed the member.
+local function remember_crash(state, slot, reason)
+  if errors.is_normal_exit(reason) or reason == "killed" and slot.status == "retiring" then return end
+
+  local cause = type(reason) == "table" and reason.reason or reason
+  local traceback = type(cause) == "table" and cause.traceback
+  state.member_crashes = {
+    count = state.member_crashes and state.member_crashes.count + 1 or 1,
+    at = core.wall_ms(),
+    reason = errors.reason_text(cause):sub(1, REASON_BYTES),
+    traceback = type(traceback) == "string" and traceback or nil,
+  }
+end
+
 --- Replaces a member that has exited. One that has served a request is replaced immediately, because the rate
 --- of requests limits such restarts. Any other that fails to start, or exits soon after starting, is
 --- restarted with exponential backoff.
@@ -242,6 +263,7 @@ end
 function M.restart(state, slot, reason)
   state.restarts, slot.is_replacement = state.restarts + 1, true
   report_failed_start(slot, reason)
+  remember_crash(state, slot, reason)
 
   local is_young = process.now() - slot.started_ms < LAST_DELAY_MS
   if slot.member and (slot.has_served or not is_young) then

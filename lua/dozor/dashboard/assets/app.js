@@ -19,6 +19,8 @@ const WORDS = { healthy: 'Healthy', degraded: 'Degraded', down: 'Down' }
 let view = 'overview', route = { overview: '' }, target = null, opener = null, waiting = false
 
 function render() {
+  // A hidden tab gets no animation frames, but its title is still seen.
+  document.title = !isCurrent() ? `${noHealth()} – dozor` : state.now.state === 'healthy' ? 'dozor' : `${WORDS[state.now.state]} – dozor`
   if (waiting) return
   waiting = true
   requestAnimationFrame(() => {
@@ -66,13 +68,13 @@ const tabs = () => h('nav', { key: 'tabs' },
 function fault() {
   if (!state.fault) return null
   const { message, isRefusal } = state.fault
-  return h('div', { key: 'fault', class: 'fault', role: 'alert' }, sign('down'), h('p', {}, `${capital(message)}. `,
+  const words = capital(message).split('`').map((part, i) => i % 2 ? h('code', {}, part) : part)
+  return h('div', { key: 'fault', class: 'fault', role: 'alert' }, sign('down'), h('p', {}, words, '. ',
     state.now && `Showing data from ${clock(state.receivedAt)}. `, !isRefusal && 'The page will update when a node responds.'))
 }
 
 function page() {
   if (state.now) assignColours()
-  document.title = !isCurrent() ? `${noHealth()} – dozor` : state.now.state === 'healthy' ? 'dozor' : `${WORDS[state.now.state]} – dozor`
   document.body.classList.toggle('stale', !isCurrent())
   const views = state.now ? [h('main', { key: 'main' }, VIEWS[view](route, render)), target && panel(target, hashOf(route))] : []
   return [head(), tabs(), fault(), ...views]

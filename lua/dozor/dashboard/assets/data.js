@@ -6,7 +6,7 @@ const POLL_MS = 3000     // the interval between polls of the cluster's state
 const SOON_MS = 700      // the interval after an event
 const HIDDEN_MS = 15000  // the interval while the page is hidden
 const PULSE_MS = 10000   // the interval between polls of the probe results
-const CALM_MS = 15000    // the interval between reloads of children whose supervisor looks unchanged
+const CALM_MS = 5000     // the interval between reloads of children whose supervisor looks unchanged
 const TIMEOUT_MS = 6000  // the timeout of a query
 const LIVE_MS = 10000    // data that is older than this is not live
 const TOGETHER_MS = 5000 // supervisors that start within this time of each other share a row
@@ -27,7 +27,7 @@ export const state = {
   pulse: [],          // each node's worst probe results for each bar of a chart
   routine: { since: Date.now(), starts: 0, sleeps: 0, exits: 0 }, // the events that are counted instead of listed
   fresh: 0,           // how many rows of `events` arrived over the WebSocket
-  children: new Map() // pid of a supervisor -> { path, status, pages: Map(from -> rows), loading: Set }
+  children: new Map() // pid of a supervisor -> { path, status, pages: Map(from -> { rows, receivedAt }), loading: Set }
 }
 
 export let changed = () => {}
@@ -75,6 +75,7 @@ export const act = (action, params) => call(`do/${action}?${queryString(params)}
 // --------------------------------------------------------------------------------------------------------------- resources --
 
 const resources = []
+const shownPages = new Set() // the pages of children that the views have used since `dropUnused`
 
 /**
  * A query whose `reply` or `fault` a view needs. It runs when `get` is called with new parameters, and then every `ms`.
@@ -105,6 +106,7 @@ export function resource(name, ms) {
 
 /** Stops the resources that have not been used since the last call. */
 export function dropUnused() {
+  shownPages.clear()
   for (const one of resources) {
     if (!one.isUsed && one.params) Object.assign(one, { params: null }).reload()
     one.isUsed = false
@@ -120,7 +122,7 @@ export const isCurrent = () => !isOld(state)
 
 /** If the page shows anything that is not live, returns when the oldest such data was received. Call it after the views. */
 export function oldSince() {
-  const times = [state, ...resources.filter(one => one.isUsed && one.reply)].filter(isOld).map(one => one.receivedAt)
+  const times = [state, ...shownPages, ...resources.filter(one => one.isUsed && one.reply)].filter(isOld).map(one => one.receivedAt)
   return times.length > 0 ? Math.min(...times) : null
 }
 
@@ -269,12 +271,14 @@ export function follow() {
 async function loadPage(pid, known, from) {
   if (known.loading.has(from)) return
   known.loading.add(from)
+  const counts = list(state.now.work).find(entry => entry.path === known.path)?.workflows
+  const workflows = counts?.failed > 0 || counts?.stuck > 0 || undefined
   try {
-    const response = await query('children', { of: pid, path: known.path, from, limit: PAGE, status: known.status })
-    known.pages.set(from, list(response.children))
+    const response = await query('children', { of: pid, path: known.path, from, limit: PAGE, status: known.status, workflows })
+    known.pages.set(from, { rows: list(response.children), receivedAt: Date.now() })
   } catch { // show placeholders, and retry after the next poll
     known.mark = null
-    if (!known.pages.has(from)) known.pages.set(from, [])
+    if (!known.pages.has(from)) known.pages.set(from, null)
   }
   known.loading.delete(from)
   changed()
@@ -293,7 +297,9 @@ export function childrenOf({ pid, path }, status, first, last) {
   for (let i = first; i <= last; i++) {
     const from = Math.floor(i / PAGE) * PAGE + 1
     if (!known.pages.has(from)) loadPage(pid, known, from)
-    found.push(known.pages.get(from)?.[i - from + 1])
+    const page = known.pages.get(from)
+    if (page) shownPages.add(page)
+    found.push(page?.rows[i - from + 1])
   }
   return found
 }

@@ -86,6 +86,6 @@ export function showKeepingFocus(parent, items) {
   const focused = document.activeElement, group = focused.closest('[role=group][tabindex]')
   show(parent, items)
   const isUsable = focused.isConnected && !focused.disabled && focused !== group
-  const next = isUsable ? focused : group?.querySelector('[data-default]') ?? group?.querySelector('button:enabled') ?? group
+  const next = isUsable ? focused : group?.querySelector('[data-default]:enabled') ?? group?.querySelector('button:enabled') ?? group
   if (next !== document.activeElement) next?.focus({ preventScroll: true })
 }

@@ -1,7 +1,7 @@
 // entity.js - the page of an entity or a workflow: its timeline, state, alarms, waiting messages and history.
 
 import { h } from './dom.js'
-import { bytes, clock, duration, idOf, list, number, plural, rootOf, short, span } from './format.js'
+import { bytes, clock, duration, idOf, list, number, plural, quoted, rootOf, short, span } from './format.js'
 import { changed, resource, state } from './data.js'
 import { actionBar, workflowOffer } from './actions.js'
 import { card, empty, loading, pager, pill, sign, traceLink, whyLink } from './parts.js'
@@ -109,7 +109,7 @@ const pages = pager()
 
 function historyCard(path, node) {
   const { reply, fault } = history.get({ of: path, node, after: pages.cursor(path) })
-  const rows = list(reply?.rows), error = reply ? reply.text : fault, buttons = pages.buttons(reply?.after, 'Newer', 'Older')
+  const rows = list(reply?.rows), error = reply ? reply.text : fault, buttons = pages.buttons(history, 'Newer', 'Older')
   const inside = error ? empty(error) : reply ? h('ol', { class: 'history' }, rows.map(historyRow)) : loading()
   return (rows.length > 0 || error || buttons) && card('History', inside, buttons)
 }
@@ -140,6 +140,8 @@ export function entity(route) {
   const saved = reply.saved, { lastCrash, others } = pastOf(found)
   return h('div', { key: 'entity' }, title,
     workflow?.error && h('p', { class: `banner ${workflow.status}` }, sign(status), h('code', {}, workflow.error)),
+    workflow?.can_retry_from && !workflow.can_retry && h('p', { class: 'calm' }, sign('note'), h('span', {},
+      'A plain retry has no failed step to repeat. To run it again from a step: ', h('code', {}, `dozor workflows retry ${quoted(path)} --from STEP`))),
     h('div', { key: 'columns', class: 'columns' },
       h('div', { class: 'main' },
         lastCrash && card('Last crash', lastCrash),

@@ -16,6 +16,9 @@ export const idOf = path => path.split('/').pop().replace(/%2F|%25/g, escaped =>
 /** A path for display. A generated id such as sup_7@box-1@10.0.0.1:4369 becomes "sup_7 on box-1". */
 export const labelOf = path => path.replace(/^(sup_\d+)@([^@]+)@[^/]*/, '$1 on $2')
 
+/** A word as a shell needs it. */
+export const quoted = word => /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`
+
 /** Like `duration`, with milliseconds for a short time. */
 export const span = ms => ms < 1000 ? `${ms < 10 ? Number(ms.toPrecision(2)) : Math.round(ms)} ms` : duration(ms)
 

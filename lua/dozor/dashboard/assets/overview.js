@@ -3,7 +3,7 @@
 import { h } from './dom.js'
 import { bytes, clock, duration, idOf, labelOf, list, number, perSecond, plural, rootOf, short, span } from './format.js'
 import { childrenOf, forgetChildren, isCurrent, setPeriod, state } from './data.js'
-import { childSign, crashNote, empty, isSerious, link, loading, longList, nodeMark, problemNote, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
+import { childSign, crashNote, empty, isSerious, link, loading, longList, mishaps, nodeMark, problemNote, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
 import { BRIEF_MS, workTable } from './work.js'
 
 // --------------------------------------------------------------------------------------------------------------- problems --
@@ -66,7 +66,7 @@ const figures = ({ finished, rate }) => h('span', { class: 'figures', title: 'Th
 function counts({ by_status, shared, restarts, work }) {
   const parts = [...['restarting', 'pending', 'stopped'].map(status => by_status[status] > 0 && `${number(by_status[status])} ${status}`),
     shared?.sleeping > 0 && `${shared.is_partial ? 'at least ' : ''}${number(shared.sleeping)} sleeping`, restarts > 0 && plural(restarts, 'restart'),
-    work.failed > 0 && `${number(work.failed)} failed`, work.oldest_ms >= BRIEF_MS && `oldest unfinished ${span(work.oldest_ms)}`].filter(Boolean)
+    work.failed > 0 && plural(work.failed, 'failed call or attempt', 'failed calls or attempts'), work.oldest_ms >= BRIEF_MS && `oldest unfinished ${span(work.oldest_ms)}`].filter(Boolean)
   return parts.length > 0 && h('small', { class: 'note' }, parts.join(' · '))
 }
 
@@ -75,7 +75,7 @@ function childRow(tree, child, key = child.id) {
   if (!child) return h('div', { key, class: 'child', role: 'listitem' }, h('span', { class: 'wait' }))
   const { is_stopped_manually, retry_in_ms, cause } = list(tree.unhealthy).find(one => one.id === child.id && one.status === child.status) ?? {}
   const path = pathIn(tree, child), crash = child.last_crash
-  const how = [is_stopped_manually ? 'stopped manually' : child.status, child.restarts > 0 && `restarted ${plural(child.restarts, 'time')}${child.status ? '' : ' recently'}`,
+  const how = [is_stopped_manually ? 'stopped manually' : child.workflow ? `workflow ${child.workflow}` : child.status, ...mishaps(child),
     retry_in_ms && `retrying in ${duration(retry_in_ms)}`].filter(Boolean).join(', ')
   return h('div', { key, class: 'child', role: 'listitem' }, whyLink(path,
     childSign(path, child), h('b', {}, child.id),
@@ -84,11 +84,12 @@ function childRow(tree, child, key = child.id) {
     h('span', { class: 'remarks' }, problemsOf(path).map(problemNote), crash && crashNote(crash))))
 }
 
-/** The children that are not running, have restarted recently or have a problem, except those in `shown`, a set of paths. */
+/** The children that are not running, have restarted recently, or have a problem or crashed members, except those in `shown`, a set of paths. */
 function troubled(tree, shown) {
   const found = new Map(list(tree.unhealthy).map(child => [pathIn(tree, child), child]))
   const mayExist = ({ id }) => tree.count > FOLD || list(tree.children).some(child => child.id === id)
   for (const child of list(tree.restarted).filter(mayExist)) found.set(pathIn(tree, child), { ...child, ...found.get(pathIn(tree, child)) })
+  for (const child of list(tree.children).filter(one => one.member_crashes)) found.set(pathIn(tree, child), child)
   for (const { path } of problemsBelow(tree.path)) {
     if (path === pathIn(tree, { id: idOf(path) }) && !found.has(path)) found.set(path, { id: idOf(path) })
   }

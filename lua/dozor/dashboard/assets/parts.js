@@ -56,9 +56,14 @@ export const problemNote = ({ severity, code, cause }) => h('small', { class: `n
 export const crashNote = (crash, whose = '') => h('small', { class: 'note crash', title: crash.reason },
   `last crash ${clock(crash.at)}${whose}: ${crash.reason}`)
 
+/** How often a child has restarted, and how often its members have crashed. Each item is false if there is nothing to say. */
+export const mishaps = ({ status, restarts, member_crashes }) => [restarts > 0 && `restarted ${plural(restarts, 'time')}${status ? '' : ' recently'}`,
+  member_crashes > 0 && `${plural(member_crashes, 'crash', 'crashes')} of members`]
+
 /** The icon of a child. Only one that has no problem, no crash and no restart gets a tick. */
-export function childSign(path, { status, restarts, last_crash }) {
+export function childSign(path, { status, restarts, last_crash, workflow }) {
   const [worst] = problemsOf(path)
+  if (workflow) return sign(workflow)
   if (worst && isSerious(worst)) return sign(worst.severity)
   if (status && status !== 'running') return sign(status)
   return sign(restarts > 0 || last_crash ? 'restarted' : worst ? 'note' : 'running')
@@ -112,16 +117,24 @@ export const tableRow = (key, heads, cells) => h('tr', { key }, cells.map((cell,
 
 /** Remembers the cursors of the pages that lead to the current one. A new `subject` begins at its first page. */
 export function pager() {
-  let cursors = [], shown = null
-  const button = (label, next) => h('button', { key: label, disabled: !next, onclick: () => { cursors = next; changed() } }, label)
+  let cursors = [], shown = null, pressed = null
+  const button = (label, next) => h('button', { key: label, disabled: !next, 'data-default': label === pressed, onclick() {
+    cursors = next
+    pressed = label
+    changed()
+  } }, label)
   return {
     cursor(subject) {
-      if (subject !== shown) cursors = []
+      if (subject !== shown) [cursors, pressed] = [[], null]
       shown = subject
       return cursors.at(-1)
     },
-    buttons: (after, back, forth) => (after || cursors.length > 0) &&
-      h('div', { key: 'pager', class: 'pager', role: 'group', tabindex: -1 }, button(back, cursors.length > 0 && cursors.slice(0, -1)), button(forth, after && [...cursors, after]))
+    /** Both buttons are disabled while a page loads, so that the focus waits for the one that was pressed. */
+    buttons({ reply, fault }, back, forth) {
+      const after = reply?.after, isLoading = !reply && !fault
+      return (after || cursors.length > 0 || isLoading && pressed) && h('div', { key: 'pager', class: 'pager', role: 'group', tabindex: -1 },
+        button(back, !isLoading && cursors.length > 0 && cursors.slice(0, -1)), button(forth, after && [...cursors, after]))
+    }
   }
 }
 

@@ -76,6 +76,10 @@ export function facts(found, info, others) {
     if (child.status !== 'running' && child.last_failure) add('last attempt', reason(child.last_failure.code === 'child_start_failed' && child.last_failure.cause || child.last_failure))
     if (child.status !== 'running' && child.last_failure?.nodes) add('each node', child.last_failure.nodes.split('; ').map(result => h('p', {}, result)))
   }
+  if (found.member_crashes) {
+    const { count, at, reason: text, traceback: lines } = found.member_crashes
+    add('members', `${plural(count, 'crash', 'crashes')}, the last at ${clock(at)}: ${text}`, traceback(lines))
+  }
   if (found.activity) add('now', found.activity.text)
   if (found.shared) {
     add('shared by', list(found.shared.nodes).map(short).join(', '))
@@ -117,7 +121,7 @@ export function departed(found, target) {
   const past = list(found.past).map(one => ({ ...one, child: one.event.child_id }))
   return [
     h('p', {}, ended ? `Supervisor ${ended.path} ${ended.gave_up ? 'gave up' : 'exited'} at ${clock(ended.at)}: ${reason(ended.reason?.cause ?? ended.reason)}` : 'This process no longer exists.'),
-    !past.some(one => one.crash) && traceback(ended?.reason?.cause?.traceback), // crash reports are rate-limited
+    traceback(found.traceback),
     h('p', {}, link({ log: target }, { class: 'go' }, 'related log lines')),
     ended?.again && target === ended.path && actionBar(target, [childOffer('start', target)]),
     h('h3', {}, 'History'),

@@ -1,10 +1,10 @@
 // work.js - the supervisors of entities: their table on the overview, the page of one, and the search.
 
 import { h } from './dom.js'
-import { clock, duration, idOf, list, number, perSecond, plural, span } from './format.js'
+import { clock, duration, idOf, list, number, perSecond, plural, short, span } from './format.js'
 import { resource, state } from './data.js'
 import { actionBar, bulkOffer } from './actions.js'
-import { card, childSign, crashNote, empty, hashOf, isSerious, link, loading, pager, pill, problemNote, problemsBelow, problemsOf, sign, tableRow, whyLink } from './parts.js'
+import { card, childSign, crashNote, empty, hashOf, isSerious, link, loading, mishaps, pager, pill, problemNote, problemsBelow, problemsOf, sign, tableRow, whyLink } from './parts.js'
 
 const entities = resource('entities')
 const summary = resource('workflows')
@@ -119,7 +119,7 @@ function entityList(route, hasWorkflows) {
       h('button', {}, 'Search')),
     hasWorkflows && actionBar(hashOf(route), rows.length > 0 ? bulkOffers(route) : []),
     h('div', { key: 'list', class: 'scrolls' }, !reply ? fault ? empty(fault) : loading() : rows.length > 0 ? entityTable(rows, hasWorkflows) : empty(reply.text ?? 'Nothing matches.')),
-    pages.buttons(reply?.after, 'Previous', 'Next')]
+    pages.buttons(entities, 'Previous', 'Next')]
 }
 
 /** `running` renders the supervisor's processes. */
@@ -155,20 +155,24 @@ export function routeOfSearch(text) {
   return where && hasCondition(where) ? { supervisor: entry.path, where } : { search: text }
 }
 
+const gaveUpNote = ({ path, at, reason }) => h('small', { class: 'note crash' }, `${path} gave up at ${clock(at)}: ${reason}`)
+
 const resultRow = child => h('li', { key: child.path }, whyLink(child.path, childSign(child.path, child), h('b', {}, child.path),
-  h('span', { class: 'text dim' }, child.status, child.restarts > 0 && `, restarted ${plural(child.restarts, 'time')}`,
-    problemsOf(child.path).map(problemNote), child.last_crash && crashNote(child.last_crash))))
+  h('span', { class: 'text dim' }, [child.status, ...mishaps(child)].filter(Boolean).join(', '), problemsOf(child.path).map(problemNote),
+    child.gave_up && child.gave_up.reason !== child.last_crash?.reason && gaveUpNote(child.gave_up), child.last_crash && crashNote(child.last_crash))))
+
+const silentNote = ({ node, why }) => h('p', { class: 'banner' }, sign('silent'), `Node ${short(node)} ${why}, so its children were not searched.`)
 
 export function search({ search: text }) {
   const { reply, fault } = results.get({ text })
-  const found = list(reply?.found)
+  const found = list(reply?.found), silent = list(reply?.silent)
   if (found.length === 1 && found[0].is_entity) location.replace(hashOf({ entity: found[0].path }))
   const row = (route, ...inside) => h('li', {}, link(route, { class: 'why' }, inside))
   const queries = hasCondition(text) ? list(state.now.work) : []
-  return h('div', { key: 'search', class: 'stack' }, h('header', { class: 'page-title' }, h('h1', {}, 'Search')),
+  return h('div', { key: 'search', class: 'stack' }, h('header', { class: 'page-title' }, h('h1', {}, 'Search')), silent.map(silentNote),
     !reply ? fault ? empty(fault) : loading()
       : found.length > 0 ? h('ul', { class: 'findings' }, found.map(resultRow))
-        : queries.length === 0 && empty(reply.text ?? ['Nothing has the id ', h('b', {}, text), '. To search by state, enter a supervisor and conditions, such as: orders status=held']),
+        : queries.length === 0 && empty(reply.text ?? [silent.length > 0 ? 'Nothing on the other nodes has the id ' : 'Nothing has the id ', h('b', {}, text), '. To search by state, enter a supervisor and conditions, such as: orders status=held']),
     queries.length > 0 && [h('h2', {}, 'Search with these conditions in'),
       h('ul', { class: 'findings' }, queries.map(({ path }) => row({ supervisor: path, where: text }, h('b', {}, idOf(path)), h('code', { class: 'text dim' }, text))))])
 }

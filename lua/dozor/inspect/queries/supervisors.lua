@@ -43,8 +43,9 @@ end
 ---@field children { id: string, status: string, node: string?, restarts: integer, cause: string? }[]
 
 --- Lists the supervisors of this node, each with at most `args.fold` of its children. The list has the
---- field `is_partial` if `args.limit_ms` has cut it short.
----@param args { fold: integer, limit_ms: number? }
+--- field `is_partial` if `args.limit_ms` has cut it short. With `args.with_pools`, a child that is a pool has
+--- its pid in `pool`.
+---@param args { fold: integer, limit_ms: number?, with_pools: boolean? }
 ---@return { [integer]: dozor.inspect.Tree, is_partial: true? }
 function M.trees_of(args)
   local trees = {}
@@ -67,6 +68,7 @@ function M.trees_of(args)
       tree.children[#tree.children + 1] =
         { id = child.id, status = child.status, node = child.node_id, restarts = child.restart_count }
       tree.children[#tree.children].cause = child.status == "pending" and cause_of(pid, child.id) or nil
+      tree.children[#tree.children].pool = args.with_pools and find.pool_of(child) or nil
     end
     trees[#trees + 1] = tree
   end, args.limit_ms)

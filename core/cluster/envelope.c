@@ -109,11 +109,11 @@ static int put_trace(struct buf *out, const struct trace *trace)
     return err ? err : buf_append(out, trace->state, trace->state_len);
 }
 
-int envelope_encode(struct buf *out, const struct envelope_ends *ends, const struct msg *msg,
-                    const char *name, size_t name_len, uint64_t now_ms)
+int envelope_encode_head(struct buf *out, const struct envelope_ends *ends, const struct msg *msg,
+                         const char *name, size_t name_len, uint64_t now_ms)
 {
     ASSERT(!(msg->flags & MSG_HOST));
-    int err = buf_reserve(out, HEADER_BYTES + 32 + msg->len);
+    int err = buf_reserve(out, HEADER_BYTES + 32);
 
     uint32_t kind = msg->kind, flags = msg->flags & (MSG_FAILED | MSG_ADDRESSED);
     flags |= msg->trace ? HAS_TRACE : 0;
@@ -128,6 +128,13 @@ int envelope_encode(struct buf *out, const struct envelope_ends *ends, const str
     err = err ? err : put_pid(out, ends, msg->from);
     if (!err)
         err = name ? put_name(out, name, name_len) : put_pid(out, ends, msg->to);
+    return err;
+}
+
+int envelope_encode(struct buf *out, const struct envelope_ends *ends, const struct msg *msg,
+                    const char *name, size_t name_len, uint64_t now_ms)
+{
+    int err = envelope_encode_head(out, ends, msg, name, name_len, now_ms);
     return err ? err : buf_append(out, msg->data, msg->len);
 }
 

@@ -75,7 +75,9 @@ static int send_spawn(struct remote_starts *r, struct thread *from, uint32_t nod
     buf_init(&buf);
     int err = buf_append_u8(&buf, CLUSTER_SPAWN);
     err = err ? err : envelope_encode(&buf, &ends, m, NULL, 0, 0);
-    err = err ? err : routes_gather(r->routes, from, routes_get(r->routes, node), CLUSTER_KEY, &buf, 0);
+    if (!err)
+        err = routes_gather(r->routes, from, routes_get(r->routes, node), CLUSTER_KEY,
+                            NET_WHOLE(buf.data, buf.len), 0);
     buf_fini(&buf);
     return err;
 }

@@ -114,7 +114,8 @@ int routes_find(struct routes *r, const char *id, size_t len, uint32_t *host)
     return found ? 0 : ERR_NOCONNECTION;
 }
 
-int routes_send(struct routes *r, uint64_t peer, uint64_t key, const void *data, size_t len, unsigned flags)
+static int send_parts(struct routes *r, uint64_t peer, uint64_t key, const struct net_parts *parts,
+                      unsigned flags)
 {
     int err = ERR_NOCONNECTION;
     if (peer == 0)
@@ -122,12 +123,17 @@ int routes_send(struct routes *r, uint64_t peer, uint64_t key, const void *data,
 
     pthread_rwlock_rdlock(&r->lock);
     if (r->transport)
-        err = r->transport->ops->send(r->transport, peer, key, data, len, flags);
+        err = r->transport->ops->send(r->transport, peer, key, parts, flags);
     pthread_rwlock_unlock(&r->lock);
 
     if (!err)
         atomic_fetch_add_explicit(&r->sent, 1, memory_order_relaxed);
     return err;
+}
+
+int routes_send(struct routes *r, uint64_t peer, uint64_t key, const void *data, size_t len, unsigned flags)
+{
+    return send_parts(r, peer, key, NET_WHOLE(data, len), flags);
 }
 
 bool routes_has_room(struct routes *r, uint64_t peer, size_t len)
@@ -171,7 +177,7 @@ static void plan_flush(struct routes *r, struct thread *from)
  * run. Batching therefore adds no latency to sequential calls. A message is also written immediately if the
  * thread's list of peers to flush has no room for this peer. */
 int routes_gather(struct routes *r, struct thread *from, uint64_t peer, uint64_t key,
-                  const struct buf *message, unsigned flags)
+                  const struct net_parts *parts, unsigned flags)
 {
     struct gathering *g = from->index < THREADS_MAX ? &r->gathering[from->index] : NULL;
     uint32_t before = g ? g->count : 0;
@@ -180,7 +186,7 @@ int routes_gather(struct routes *r, struct thread *from, uint64_t peer, uint64_t
     if (g)
         from->unflushed = true;
 
-    int err = routes_send(r, peer, key, message->data, message->len, flags | (first ? 0 : SEND_LATER));
+    int err = send_parts(r, peer, key, parts, flags | (first ? 0 : SEND_LATER));
     if (err || first || g->waits[place])
         return err;
 
@@ -272,8 +278,10 @@ void routes_broadcast(struct routes *r, uint64_t except, uint64_t key, const voi
 
     pthread_rwlock_rdlock(&r->lock);
     while (r->transport && next_route(r, &it, &index, &peer)) {
-        int err =
-            peer == except ? 0 : r->transport->ops->send(r->transport, peer, key, data, len, SEND_RESERVED);
+        if (peer == except)
+            continue;
+
+        int err = r->transport->ops->send(r->transport, peer, key, NET_WHOLE(data, len), SEND_RESERVED);
         if (err && err != ERR_NOCONNECTION)
             mark_overrun(r, index);
     }

@@ -76,8 +76,8 @@ int routes_send(struct routes *r, uint64_t peer, uint64_t key, const void *data,
  * other messages are written by routes_flush at the end of the thread's scheduling round, or after
  * ROUTES_FLUSH_MS. */
 int routes_gather(struct routes *r, struct thread *from, uint64_t peer, uint64_t key,
-                  const struct buf *message, unsigned flags);
-/* Returns an empty buffer for encoding one message: the thread's own buffer, or `spare` if the thread has
+                  const struct net_parts *parts, unsigned flags);
+/* Returns an empty buffer for one message's header: the thread's own buffer, or `spare` if the thread has
  * none. Return the buffer with routes_give_back before the next routes_borrow. */
 struct buf *routes_borrow(struct routes *r, struct thread *from, struct buf *spare);
 void routes_give_back(struct buf *buf, const struct buf *spare);

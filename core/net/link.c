@@ -315,10 +315,10 @@ void link_pump(struct link *l)
     }
 }
 
-int link_send(struct link *l, uint64_t peer_no, uint64_t key, const void *data, size_t len, unsigned flags)
+int link_send(struct link *l, uint64_t peer_no, uint64_t key, const struct net_parts *parts, unsigned flags)
 {
     struct session_message *m;
-    int err = session_prepare(&m, key, data, len);
+    int err = session_prepare(&m, key, parts);
     if (err)
         return err;
 

@@ -129,7 +129,7 @@ int link_feed(struct link *l, const uint8_t *data, size_t len);
 
 /* Any thread may call these functions. Sending fails with ERR_NOCONNECTION if `peer_no` is not the open
  * session. */
-int link_send(struct link *l, uint64_t peer_no, uint64_t key, const void *data, size_t len, unsigned flags);
+int link_send(struct link *l, uint64_t peer_no, uint64_t key, const struct net_parts *parts, unsigned flags);
 int link_send_urgent(struct link *l, uint64_t peer_no, const void *data, size_t len);
 void link_pump(struct link *l);
 bool link_has_room(struct link *l, uint64_t peer_no, size_t len);

@@ -291,11 +291,11 @@ static void op_forget(struct transport *t, const char *node_id)
         l->wanted = false;
 }
 
-static int op_send(struct transport *t, uint64_t peer, uint64_t key, const void *data, size_t len,
+static int op_send(struct transport *t, uint64_t peer, uint64_t key, const struct net_parts *parts,
                    unsigned flags)
 {
     struct link *l = find(t, peer);
-    return l ? link_send(l, peer, key, data, len, flags) : ERR_NOCONNECTION;
+    return l ? link_send(l, peer, key, parts, flags) : ERR_NOCONNECTION;
 }
 
 static void op_flush(struct transport *t, uint64_t peer)

@@ -133,8 +133,9 @@ bool session_has_room(const struct session *s, size_t len)
     return fits(s, len, s->limit) && (!s->blocked || s->pending <= s->limit / 2);
 }
 
-int session_prepare(struct session_message **out, uint64_t key, const void *data, size_t len)
+int session_prepare(struct session_message **out, uint64_t key, const struct net_parts *parts)
 {
+    size_t len = parts->head_len + parts->body_len;
     if (len == 0 || len > NET_MAX_MESSAGE)
         return len ? ERR_TOOLARGE : ERR_ARGUMENT;
 
@@ -146,7 +147,9 @@ int session_prepare(struct session_message **out, uint64_t key, const void *data
     m->len = (uint32_t)len;
     m->cut = 0;
     m->frames = 0;
-    memcpy(m->data, data, len);
+    memcpy(m->data, parts->head, parts->head_len);
+    if (parts->body_len)
+        memcpy(m->data + parts->head_len, parts->body, parts->body_len);
 
     *out = m;
     return 0;

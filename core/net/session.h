@@ -62,7 +62,7 @@ bool session_has_room(const struct session *s, size_t len);
 /* Copies the bytes into a new message for session_queue. The caller does not need to hold the session's lock.
  * Errors: ERR_ARGUMENT (empty message), ERR_TOOLARGE, ERR_NOMEM. Use session_drop, which accepts NULL, to
  * free a message that was not queued. */
-int session_prepare(struct session_message **out, uint64_t key, const void *data, size_t len);
+int session_prepare(struct session_message **out, uint64_t key, const struct net_parts *parts);
 void session_drop(struct session_message *m);
 /* Takes ownership of the message, or returns ERR_OVERLOADED. With SEND_RESERVED, the queue may exceed its
  * limit by 25%. */

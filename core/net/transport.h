@@ -138,6 +138,18 @@ struct transport;
  * room, so the message may exceed the queue limit many times. It takes no room from SEND_RESERVED. */
 #define SEND_RETURNED 4u
 
+/* The bytes of one message: `head`, followed by `body`, which may be empty. A sender therefore need not copy a
+ * large payload to put a header before it. */
+struct net_parts {
+    const void *head;
+    size_t head_len;
+    const void *body;
+    size_t body_len;
+};
+
+/* A message in one part. The pointer is valid until the end of the enclosing block. */
+#define NET_WHOLE(data, len) (&(struct net_parts){.head = (data), .head_len = (len)})
+
 struct transport_ops {
     /* Dials the node now, and retries with backoff until there is a connection or `forget` or `close_peer` is
      * called. A node with an open session is redialled even without this call. Calling this again is not an
@@ -159,7 +171,7 @@ struct transport_ops {
      * order; different keys are served round-robin. Returns ERR_NOCONNECTION if the session has ended, or
      * ERR_OVERLOADED if the queue is full. After ERR_OVERLOADED, only SEND_RESERVED messages are accepted
      * until half of the queue is free. Other errors: ERR_TOOLARGE, ERR_NOMEM. */
-    int (*send)(struct transport *t, uint64_t peer, uint64_t key, const void *data, size_t len,
+    int (*send)(struct transport *t, uint64_t peer, uint64_t key, const struct net_parts *parts,
                 unsigned flags);
     /* Any thread. Writes the messages that were deferred with SEND_LATER. */
     void (*flush)(struct transport *t, uint64_t peer);

@@ -291,7 +291,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     settle(&b);
     if (sort >= ESTABLISHED)
         for (int i = 0; i < 5; i++) /* give the peer messages to acknowledge */
-            FUZZ_CHECK(b.hub.base.ops->send(&b.hub.base, b.peer, 1, "message", 7, 0) == 0);
+            FUZZ_CHECK(b.hub.base.ops->send(&b.hub.base, b.peer, 1, NET_WHOLE("message", 7), 0) == 0);
     chunk = chunk == 0 ? len + 1 : chunk;
     for (size_t at = 0; at < in.left; at += chunk)
         feed(&b, f, in.at + at, in.left - at < chunk ? in.left - at : chunk);

@@ -105,22 +105,25 @@ static void op_forget(struct transport *t, const char *node_id)
         h->wanted[other] = false;
 }
 
-static int put(struct mem_host *h, int other, uint64_t key, const void *data, size_t len, bool aside)
+static int put(struct mem_host *h, int other, uint64_t key, const struct net_parts *parts, bool aside)
 {
+    size_t len = parts->head_len + parts->body_len;
     struct item *item = mem_alloc(sizeof *item + len);
     if (!item)
         return ERR_NOMEM;
     *item =
         (struct item){.due_ns = h->net->now_ns + h->net->delay_ns, .key = key, .aside = aside, .len = len};
-    if (len)
-        memcpy(item->data, data, len);
+    if (parts->head_len)
+        memcpy(item->data, parts->head, parts->head_len);
+    if (parts->body_len)
+        memcpy(item->data + parts->head_len, parts->body, parts->body_len);
     if (h->net->tap)
-        h->net->tap(h->net->tap_ctx, aside, data, len);
+        h->net->tap(h->net->tap_ctx, aside, item->data, len);
     list_push_back(&pair_of(h->net, h->index, other)->queue[side_of(other, h->index)], &item->all);
     return 0;
 }
 
-static int op_send(struct transport *t, uint64_t peer, uint64_t key, const void *data, size_t len,
+static int op_send(struct transport *t, uint64_t peer, uint64_t key, const struct net_parts *parts,
                    unsigned flags)
 {
     struct mem_host *h = host_of(t);
@@ -131,9 +134,10 @@ static int op_send(struct transport *t, uint64_t peer, uint64_t key, const void 
         h->net->refuse_sends--;
         return ERR_OVERLOADED;
     }
+    size_t len = parts->head_len + parts->body_len;
     if (h->net->room && len > h->net->room && !(flags & SEND_RESERVED))
         return ERR_OVERLOADED;
-    return put(h, other, key, data, len, false);
+    return put(h, other, key, parts, false);
 }
 
 /* Does nothing, because this transport does not batch messages. */
@@ -156,7 +160,7 @@ static int op_send_urgent(struct transport *t, uint64_t peer, const void *data, 
     int other = find_peer(h, peer);
     if (other < 0 || !pair_of(h->net, h->index, other)->connected)
         return ERR_NOCONNECTION;
-    return put(h, other, 0, data, len, true);
+    return put(h, other, 0, NET_WHOLE(data, len), true);
 }
 
 static uint64_t op_last_received(struct transport *t, uint64_t peer)

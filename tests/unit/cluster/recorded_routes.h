@@ -19,12 +19,12 @@ struct recording_transport {
     int answer;
 };
 
-static inline int record_send(struct transport *t, uint64_t peer, uint64_t key, const void *data, size_t len,
+static inline int record_send(struct transport *t, uint64_t peer, uint64_t key, const struct net_parts *parts,
                               unsigned flags)
 {
     struct recording_transport *n = (struct recording_transport *)(void *)t;
     size_t at = strlen(n->text);
-    (void)data;
+    size_t len = parts->head_len + parts->body_len;
     snprintf(n->text + at, sizeof n->text - at, "%u/%u/%u%s;", (unsigned)peer, (unsigned)key, (unsigned)len,
              flags & SEND_LATER      ? "..."
              : flags & SEND_RESERVED ? "!"

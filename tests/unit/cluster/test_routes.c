@@ -88,12 +88,7 @@ static void without_a_transport_nothing_is_sent(void **state)
 
 static int gather(struct recorded_routes *r, struct thread *t, uint64_t peer, const char *text)
 {
-    struct buf message;
-    buf_init(&message);
-    assert_int_equal(buf_append(&message, text, strlen(text)), 0);
-    int err = routes_gather(&r->routes, t, peer, 1, &message, 0);
-    buf_fini(&message);
-    return err;
+    return routes_gather(&r->routes, t, peer, 1, NET_WHOLE(text, strlen(text)), 0);
 }
 
 static void first_message_is_sent_immediately_and_later_ones_are_batched(void **state)

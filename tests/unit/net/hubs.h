@@ -431,7 +431,7 @@ static inline void talk(struct side *s, uint32_t total)
         return;
     memcpy(data, &s->sent, sizeof(s->sent));
     size_t len = s->sent % 3 ? 20 : sizeof(data);
-    assert_int_equal(s->hub.base.ops->send(&s->hub.base, s->peer, 1, data, len, 0), 0);
+    assert_int_equal(s->hub.base.ops->send(&s->hub.base, s->peer, 1, NET_WHOLE(data, len), 0), 0);
     s->sent++;
 }
 

@@ -301,7 +301,7 @@ static inline int node_send_sized(struct node *from, uint64_t key, uint32_t numb
     memcpy(data, &number, sizeof(number));
     for (size_t i = sizeof(number); i < len; i++)
         data[i] = (uint8_t)(number + i);
-    int err = from->base->ops->send(from->base, from->peer, key, data, len, 0);
+    int err = from->base->ops->send(from->base, from->peer, key, NET_WHOLE(data, len), 0);
     mem_free(data);
     return err;
 }

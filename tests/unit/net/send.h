@@ -9,7 +9,7 @@
 static inline int session_send(struct session *s, uint64_t key, const void *data, size_t len, unsigned flags)
 {
     struct session_message *m;
-    int err = session_prepare(&m, key, data, len);
+    int err = session_prepare(&m, key, NET_WHOLE(data, len));
     if (err)
         return err;
     err = session_queue(s, &m, flags);

@@ -110,7 +110,8 @@ static void any_allocation_may_fail(void **state)
                 struct side *s = &n.side[k];
                 memcpy(data, &s->sent, sizeof(s->sent));
                 if (s->peer && s->sent < 6)
-                    s->sent += s->hub.base.ops->send(&s->hub.base, s->peer, 1, data, sizeof(data), 0) == 0;
+                    s->sent += s->hub.base.ops->send(&s->hub.base, s->peer, 1, NET_WHOLE(data, sizeof(data)),
+                                                     0) == 0;
             }
         }
         failed = fault_alloc_failed();

@@ -69,7 +69,7 @@ static void types(const struct socket *s, char *out)
 static int send_some(struct link *l, size_t len)
 {
     static const uint8_t data[70000];
-    return link_send(l, NUMBER, 1, data, len, 0);
+    return link_send(l, NUMBER, 1, NET_WHOLE(data, len), 0);
 }
 
 static void messages_wait_for_a_connection_and_are_then_written_at_once(void **state)
@@ -99,16 +99,17 @@ static void consecutive_messages_are_written_together(void **state)
     char got[16];
     open_both(&l, &s, SIZE_MAX);
     link_attach(&l, &s, &port, &s.channel, false);
-    assert_int_equal(link_send(&l, NUMBER, 1, data, 10, SEND_LATER), 0);
-    assert_int_equal(link_send(&l, NUMBER, 1, data, 10, SEND_LATER), 0);
+    assert_int_equal(link_send(&l, NUMBER, 1, NET_WHOLE(data, 10), SEND_LATER), 0);
+    assert_int_equal(link_send(&l, NUMBER, 1, NET_WHOLE(data, 10), SEND_LATER), 0);
     assert_int_equal(s.written.len, 0);
     link_pump(&l);
     types(&s, got);
     assert_string_equal(got, "DD");
-    assert_int_equal(link_send(&l, NUMBER, 1, data, 40000, SEND_LATER), 0);
+    assert_int_equal(link_send(&l, NUMBER, 1, NET_WHOLE(data, 40000), SEND_LATER), 0);
     types(&s, got);
     assert_string_equal(got, "DD");
-    assert_int_equal(link_send(&l, NUMBER, 1, data, 40000, SEND_LATER), 0); /* enough for a write */
+    assert_int_equal(link_send(&l, NUMBER, 1, NET_WHOLE(data, 40000), SEND_LATER),
+                     0); /* enough for a write */
     types(&s, got);
     assert_string_equal(got, "DDDD");
     close_both(&l, &s);
@@ -232,7 +233,7 @@ static void each_turn_writes_a_bounded_amount_and_leaves_the_rest_to_the_loop(vo
     struct socket s;
     open_both(&l, &s, SIZE_MAX);
     link_attach(&l, &s, &port, &s.channel, false);
-    assert_int_equal(link_send(&l, NUMBER, 1, data, sizeof data, 0), 0);
+    assert_int_equal(link_send(&l, NUMBER, 1, NET_WHOLE(data, sizeof data), 0), 0);
     for (unsigned turn = 1; turn <= 4; turn++) {
         assert_int_equal(s.attentions, turn);
         assert_true(s.written.len >= turn * LINK_TURN && s.written.len < (turn + 1) * LINK_TURN);

@@ -576,7 +576,7 @@ static void stop_sends_goodbye_to_all_peers_and_refuses_new_ones(void **state)
     uint64_t first = a.peer;
     node_connect(&c, &a);
     a.base->ops->stop(a.base, node_stopped, &a);
-    assert_int_equal(a.base->ops->send(a.base, first, 1, "x", 1, 0), ERR_NOCONNECTION);
+    assert_int_equal(a.base->ops->send(a.base, first, 1, NET_WHOLE("x", 1), 0), ERR_NOCONNECTION);
     assert_int_equal(node_dial(&a, &b), ERR_CLOSED);
     run_until(&w, a.stopped && b.closes[PEER_GOODBYE] == 1 && c.closes[PEER_GOODBYE] == 1);
     assert_int_equal(node_dial(&b, &a), 0);
@@ -691,7 +691,7 @@ static void a_full_session_refuses_until_there_is_room_again(void **state)
     assert_true(node_backlog(&a) <= config.session_limit);
     uint8_t signal[4];
     memcpy(signal, &sent, sizeof(sent));
-    assert_int_equal(a.base->ops->send(a.base, a.peer, 1, signal, 4, SEND_RESERVED), 0);
+    assert_int_equal(a.base->ops->send(a.base, a.peer, 1, NET_WHOLE(signal, 4), SEND_RESERVED), 0);
     run_until(&w, b.messages == sent + 1);
     run_until(&w, node_backlog(&a) == 0);
     assert_int_equal(node_send_sized(&a, 1, sent + 1, 50000), 0);
@@ -713,7 +713,8 @@ static void the_largest_message_passes_and_a_small_one_overtakes_it(void **state
     node_connect(&a, &b);
     assert_int_equal(node_send_sized(&a, 1, 0, NET_MAX_MESSAGE), 0);
     assert_int_equal(node_send(&a, 2, 0), 0);
-    assert_int_equal(a.base->ops->send(a.base, a.peer, 1, "", NET_MAX_MESSAGE + 1, 0), ERR_TOOLARGE);
+    assert_int_equal(a.base->ops->send(a.base, a.peer, 1, NET_WHOLE("", NET_MAX_MESSAGE + 1), 0),
+                     ERR_TOOLARGE);
     run_until(&w, b.messages == 1);
     assert_int_equal(b.last_len, 64);
     run_until(&w, b.messages == 2);

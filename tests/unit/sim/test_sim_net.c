@@ -149,7 +149,7 @@ static void run(struct net *n, uint64_t ms)
 static int send(struct net *n, int from, uint8_t what)
 {
     struct transport *t = sim_station_transport(n->hosts[from].station);
-    return t->ops->send(t, n->hosts[from].peer, 1, &what, 1, 0);
+    return t->ops->send(t, n->hosts[from].peer, 1, NET_WHOLE(&what, 1), 0);
 }
 
 static void connect_hosts(struct net *n)

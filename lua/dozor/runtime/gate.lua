@@ -11,9 +11,9 @@ local ports = require "dozor.runtime.ports"
 
 local must_commit = core.must_commit
 
---- The unwrapped core functions, for the three hottest paths. If a commit is due, they do nothing and return
+--- The unwrapped core functions, for the hottest paths. If a commit is due, they do nothing and return
 --- `nil, false`. The caller must then call `pass` and try again.
-local M = { call = core.call, receive = core.receive, spawn = core.spawn }
+local M = { call = core.call, look = core.look, receive = core.receive, spawn = core.spawn }
 
 --- Commits the running process's unsaved turns and sends their output. Does nothing if there are none, or
 --- where Lua cannot wait.

@@ -278,26 +278,21 @@ static tvalue general_value(struct decoder *d, int depth)
  * number of bytes consumed, or 0 if the value has another type. */
 static inline size_t unsigned_number(const uint8_t *p, size_t left, uint8_t tag, tvalue *out)
 {
-    size_t size;
-    if (tag == 0xce)
-        size = 5;
-    else if (tag == 0xcd)
-        size = 3;
-    else if (tag == 0xcc)
-        size = 2;
-    else
-        size = 0;
-    if (!size || left < size)
-        return 0;
-
-    uint32_t n = p[1];
-    if (size >= 3)
-        n = n << 8 | p[2];
-    if (size == 5)
-        n = n << 16 | (uint32_t)p[3] << 8 | p[4];
-
-    *out = tvalue_of_number(n);
-    return size;
+    /* Each size is a constant in its own branch. The processor can then predict where the next value of a list
+     * begins, and need not wait for this tag. */
+    if (tag == 0xce && left >= 5) {
+        *out = tvalue_of_number((uint32_t)p[1] << 24 | (uint32_t)p[2] << 16 | (uint32_t)p[3] << 8 | p[4]);
+        return 5;
+    }
+    if (tag == 0xcd && left >= 3) {
+        *out = tvalue_of_number(p[1] << 8 | p[2]);
+        return 3;
+    }
+    if (tag == 0xcc && left >= 2) {
+        *out = tvalue_of_number(p[1]);
+        return 2;
+    }
+    return 0;
 }
 
 /* Decodes one value. The common types are recognised by their first byte, without calling read_next. */

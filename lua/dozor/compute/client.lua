@@ -133,7 +133,7 @@ function M.compute(module, function_name, args, options, extra)
   local ok, outcome = pcall(submit, computation, timeout_ms)
   if not ok then fail(computation, outcome, timeout_ms) end
 
-  if outcome.results then return unpack(core.unpack(outcome.results), 1, outcome.count) end
+  if outcome.results then return unpack(core.unpack(outcome.results, false, true), 1, outcome.count) end
   local err = core.unpack(outcome.error)
   err.traceback = debug.traceback(("%s\nthe computation was started by:"):format(err.traceback))
   error(setmetatable(err, errors.META), 0)

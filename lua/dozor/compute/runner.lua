@@ -67,7 +67,7 @@ local function outcome_of(ok, ...)
 end
 
 local function call_function(computation)
-  local args = core.unpack(computation.args)
+  local args = core.unpack(computation.args, false, true)
   return find_function(computation)(unpack(args, 1, table.maxn(args)))
 end
 

@@ -1,5 +1,6 @@
 #include "term/json.h"
 
+#include <endian.h>
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
@@ -17,7 +18,8 @@
 #define SPARSE_SAFE  16                 /* a list with holes is written as an array up to this length */
 #define SPARSE_RATIO 2                  /* a longer list is an array only if at least half of it is filled */
 #define ESCAPE_LEN   6                  /* the length of \uXXXX */
-#define MAX_LEVELS   (TERM_MAX_DEPTH - 4) /* leaves room to nest the value in a message */
+#define MAX_LEVELS   (TERM_MAX_DEPTH - 4)      /* leaves room to nest the value in a message */
+#define PADDING      (YYJSON_PADDING_SIZE + 8) /* the NULs after a text, for yyjson and find_string_stop */
 #define MIB          (1u << 20)
 /* A Lua table takes 64 to 112 bytes, and only 2 to 5 bytes of JSON. This many allow a list of [1,2]. */
 #define TABLES_PER_MIB 180000u
@@ -43,12 +45,33 @@ static enum surrogate surrogate_at(const char *s)
     return ascii_lower(s[3]) < 'c' ? HIGH_SURROGATE : LOW_SURROGATE;
 }
 
+/* Sets the high bit of the lowest byte of `word` that equals `c`. Higher bytes may be marked wrongly. */
+static inline uint64_t mark_lowest(uint64_t word, uint8_t c)
+{
+    const uint64_t ones = 0x0101010101010101u;
+    uint64_t difference = word ^ (ones * c);
+    return (difference - ones) & ~difference & (ones << 7);
+}
+
+/* Returns the next quote, backslash or NUL, and may read seven bytes beyond it. Most strings are so short that
+ * a call of strcspn would cost more than the search. */
+static char *find_string_stop(char *at)
+{
+    for (uint64_t word;; at += sizeof word) {
+        memcpy(&word, at, sizeof word);
+        word = le64toh(word);
+        uint64_t marks = mark_lowest(word, '"') | mark_lowest(word, '\\') | mark_lowest(word, 0);
+        if (marks)
+            return at + __builtin_ctzll(marks) / 8;
+    }
+}
+
 /* Replaces each lone surrogate in a string with U+FFFD. yyjson refuses them, but JavaScript writes one for an
  * emoji that was cut in half. Returns the position after the string. */
 static char *prepare_string(char *at)
 {
     for (;; at += 2) {
-        at += strcspn(at, "\"\\");
+        at = find_string_stop(at);
         if (*at != '\\' || !at[1])
             return *at ? at + 1 : at;
 
@@ -181,11 +204,11 @@ static int parse_in_place(struct reader *r, char *text, size_t len)
 
 static int parse(struct reader *r, const char *text, size_t len)
 {
-    char *copy = mem_alloc(len + YYJSON_PADDING_SIZE);
+    char *copy = mem_alloc(len + PADDING);
     if (!copy)
         return ERR_NOMEM;
     memcpy(copy, text, len);
-    memset(copy + len, 0, YYJSON_PADDING_SIZE);
+    memset(copy + len, 0, PADDING);
 
     /* A parser may ignore a byte order mark (RFC 8259, section 8.1), but yyjson 0.10 has no flag for that. */
     if (memcmp(copy, UTF8_MARK, strlen(UTF8_MARK)) == 0)

@@ -8,8 +8,8 @@
 
 #include "base/assert.h"
 
-#define THREAD_CACHE_MAX                                                                                     \
-    1024u /* malloc takes smaller blocks from a thread's cache, which calloc does not use */
+/* malloc takes smaller blocks from a thread's cache, which calloc does not use. */
+#define THREAD_CACHE_MAX 1024u
 
 void *mem_alloc(size_t size)
 {

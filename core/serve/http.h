@@ -14,7 +14,7 @@
 struct http;
 struct websocket;
 
-/* What the parser knows about the handler of a connection. */
+/* The properties of a connection's handler that affect parsing. */
 enum http_handler {
     HTTP_DECODES_JSON = 1,  /* the message has no `json` */
     HTTP_TAKES_UPLOADS = 2, /* a body above max_message_bytes is an upload, and is not refused */

@@ -16,8 +16,8 @@
 #define TCDATA     10 /* LuaJIT's type number for cdata, which lua.h does not define */
 #define MAX_HEAD   5u /* the maximum header size of a string, list or map */
 #define MAX_NUMBER 9u
-#define TAKEN_BYTES                                                                                          \
-    (64u << 10) /* a message of this size takes over the scratch buffer, instead of copying it */
+/* A message of this size takes over the scratch buffer, instead of copying it. */
+#define TAKEN_BYTES (64u << 10)
 
 /* A table that encloses the value being encoded. The chain of levels gives the value's path for errors. */
 struct level {

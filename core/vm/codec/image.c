@@ -10,8 +10,8 @@ struct drawing {
     lua_State *L;
     TValue *slots; /* NULL while the slots are only counted */
     size_t count;
-    const GCtab
-        *metatables[KNOWN_METATABLES]; /* the first few that have an entry, so that they get only one */
+    /* The first few metatables that have an entry, so that they get only one. */
+    const GCtab *metatables[KNOWN_METATABLES];
 };
 
 static tvalue metatable_of(const GCtab *t)

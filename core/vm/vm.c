@@ -48,13 +48,15 @@ lua_State *vm_main(struct vm *vm)
 
 /* --- memory --- */
 
+/* A cycle goes on after it has freed the growth, because its finalisers run last. */
 static uint64_t collect_when_idle(struct vm *vm, uint64_t idle_since_ns)
 {
-    if (vm->memory.used < vm->idle_memory + vm->idle_memory / 4 + IDLE_GROWTH)
+    if (vm->idle_memory && vm->memory.used < vm->idle_memory + vm->idle_memory / 4 + IDLE_GROWTH)
         return TIME_FOREVER;
     if (vm->thread->now_ns < idle_since_ns + IDLE_AFTER_NS)
         return idle_since_ns + IDLE_AFTER_NS;
 
+    vm->idle_memory = 0; /* marks the cycle as begun */
     if (!release_collect_step(vm))
         return TIME_FOREVER;
     if (!vm->idle_finished)

@@ -181,6 +181,24 @@ describe("code that belongs to no process is interrupted by itself", function()
   end)
 end)
 
+it("an idle worker finishes a collection that has already freed the garbage, and runs its finalisers", function()
+  local live = {} -- makes the cycle longer than one step
+  for i = 1, 50000 do live[i] = {} end
+
+  for _ = 1, 2 do -- the second collection starts from a heap that the first has measured
+    local has_run = false
+    collectgarbage()
+    collectgarbage "stop"
+    exit_reason(function()
+      getmetatable(newproxy(true)).__gc = function() has_run = true end
+      return require "table.new"(1e7, 0)
+    end)
+    while not has_run do dozor.sleep(500) end
+    collectgarbage "restart"
+  end
+  equal(#live, 50000)
+end)
+
 it("a finaliser neither acts for the running process nor changes what that is encoding", function()
   local core, runs, is_done = require "dozor.core", 0, false
   local function finalise()

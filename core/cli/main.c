@@ -3,7 +3,6 @@
  * Threads: the main thread, and one that takes its place for some commands.
  * Fails:   with exit code 2 after a usage error. */
 #include <errno.h>
-#include <malloc.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -11,6 +10,7 @@
 #include "api/control.h"
 #include "base/signal_stack.h"
 #include "cli/cli.h"
+#include "cli/large_blocks.h"
 #include "cli/fatal.h"
 #include "cli/startup.h"
 #include "sched/worker.h"
@@ -36,6 +36,8 @@ static int run_lua(int argc, char **argv)
     int code = EXIT_FAILED;
     struct buf message;
     buf_init(&message);
+
+    large_blocks_keep();
 
     /* The host of a standalone shell must not take the id, the ports or the store of a real node. */
     cli_unset_variables(&cli_run, NULL);
@@ -125,22 +127,9 @@ static int run(int argc, char **argv)
 /* libuv aborts if it cannot open the descriptors for its first loop. */
 #define MIN_OPEN_FILES 16
 
-#define MALLOC_KEEPS_BYTES (32 << 20) /* the most that glibc accepts as M_MMAP_THRESHOLD */
-
-/* Lets malloc reuse the blocks of long strings and messages. By default, glibc returns them to the kernel, and
- * each page of the next one is a page fault. The library leaves this choice to the program that embeds it. */
-static void keep_large_blocks(void)
-{
-#ifdef __GLIBC__
-    mallopt(M_MMAP_THRESHOLD, MALLOC_KEEPS_BYTES);
-    mallopt(M_TRIM_THRESHOLD, MALLOC_KEEPS_BYTES);
-#endif
-}
-
 /* Flushes stdout at the end, so that a failed write changes the exit code. */
 int main(int argc, char **argv)
 {
-    keep_large_blocks();
     startup();
     fatal_install();
 

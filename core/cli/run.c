@@ -22,6 +22,7 @@
 #include "cli/boot.h"
 #include "cli/cli.h"
 #include "api/host.h"
+#include "cli/large_blocks.h"
 #include "cli/notify.h"
 #include "cli/run.h"
 #include "cli/signals.h"
@@ -464,6 +465,7 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
     if (code)
         dz_host_shutdown(run->host, code);
 
+    large_blocks_keep();
     run_loop_until(run, &run->is_finished);
 
     notify_close(&run->notify);

@@ -5,12 +5,21 @@ local dozor = require "dozor"
 local program = dozor.behaviors.get "program"
 
 --- Runs `body` for each call. It has the call's `line` and `id`, and the number `n` of lines so far.
+--- It splits the line, because the shell takes quadratic time to cut a long prefix from it.
 local LOOP = [[
 answer() { echo "{\"jsonrpc\":\"2.0\",\"id\":$id,\"result\":$1}"; }
+find_id() {
+  local IFS='{,}' -
+  set -f
+  for field in $line; do
+    case $field in '"id":'*) id=${field#*:}; return 0;; esac
+  done
+  return 1
+}
 n=0
 while read -r line; do
   n=$((n + 1))
-  case $line in *'"id":'*) id=${line#*'"id":'}; id=${id%%%%[,\}]*}; %s;; esac
+  if find_id; then %s; fi
 done]]
 
 local function worker(body, options)
@@ -222,6 +231,7 @@ describe("a pool of programs", function()
       local path, wait = gate()
       local pid = start_pool(worker(("answer $$; %s; exit"):format(wait)))
       local first = program.call(pid, "pid")
+      wait_until(function() return dozor.pool.stats(pid).free == 1 end)
       ask(pid, "pid", params)
       wait_until(function() return dozor.pool.stats(pid).free == 0 end)
       open(path)

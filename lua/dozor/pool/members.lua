@@ -223,6 +223,11 @@ function M.on_exit(state, slot, reason)
   M.end_request(state, slot)
 end
 
+--- Returns the member's own reason if `reason` is the error of a failed start, or else `reason`.
+---@param reason any
+---@return any
+function M.cause_of(reason) return type(reason) == "table" and reason.reason or reason end
+
 --- Counts a member that could not start, or has crashed before its first request, as failed work. A pool
 --- without members would otherwise be healthy for as long as it is not called.
 local function report_failed_start(slot, reason)
@@ -231,7 +236,7 @@ local function report_failed_start(slot, reason)
   elseif slot.has_served or reason == "normal" or reason == "shutdown" then
     return
   end
-  core.end_work(errors.reason_text(type(reason) == "table" and reason.reason or reason))
+  core.end_work(errors.reason_text(M.cause_of(reason)))
 end
 
 ---@class dozor.pool.MemberCrashes the abnormal exits and failed starts of a pool's members
@@ -244,7 +249,7 @@ end
 local function remember_crash(state, slot, reason)
   if errors.is_normal_exit(reason) or reason == "killed" and slot.status == "retiring" then return end
 
-  local cause = type(reason) == "table" and reason.reason or reason
+  local cause = M.cause_of(reason)
   local traceback = type(cause) == "table" and cause.traceback
   state.member_crashes = {
     count = state.member_crashes and state.member_crashes.count + 1 or 1,

@@ -288,9 +288,16 @@ return function(settings)
   return { children = { { id = "job", behavior = "program", args = { { command = "touch open/config", user = settings.name } } } } }
 end
 LUA
+  write behaviors/own_job.lua <<'LUA'
+return function()
+  return { children = { { id = "job", behavior = "program", args = { { command = "touch open/config", user = os.getenv "WHO" } } } } }
+end
+LUA
   for child in 'behavior = "program", args = { { command = "touch open/config", user = os.getenv "APP_USER" } }' \
-    'supervisor = "job", args = { { name = os.getenv "APP_USER" } }'; do
+    'supervisor = "job", args = { { name = os.getenv "APP_USER" } }' 'supervisor = "own_job"'; do
     echo "return { nodes = { { id = 'a@127.0.0.1:$(free_port)' } }, supervisors = { { children = { { id = 'job', $child } } } } }" >cluster.lua
+    run 0 "$dozor" check cluster.lua
+    expect err "unset variable"
     run 1 "$dozor" up --node a cluster.lua
     expect err "unset variable"
     [ ! -e open/config ] || fail "the program has run"

@@ -104,18 +104,21 @@ local function node_of(given, index)
   }
 end
 
---- Wraps a function that returns nil for a missing input. The nodes may get another environment than
---- `dozor check` has. At a start they get this one, but a child may still create a file.
-local function noting_absence(fn)
-  local is_file = fn == io.open
+local getenv, open = os.getenv, io.open
 
-  local function note(value, ...)
-    local may_appear = not request.is_start or (is_file and M.has_children)
-    if value == nil and may_appear then lacks_input = true end
-    return value, ...
-  end
+--- Replaces `os.getenv`. The nodes may get another environment than `dozor check` has.
+local function getenv_noting_absence(name)
+  if not request.is_start and getenv(name) == nil then lacks_input = true end
+  return getenv(name) -- a tail call, because core/vm/lib/environment.c inspects the code of its caller
+end
 
-  return function(...) return note(fn(...)) end
+--- Replaces `io.open`. Even at a start, a child may still create the file.
+local function open_noting_absence(...)
+  local file, err, code = open(...)
+  if file then return file end
+
+  if not request.is_start or M.has_children then lacks_input = true end
+  return nil, err, code
 end
 
 --- Wraps another function that reads a file, so that `io.open` notes the file's absence.
@@ -154,7 +157,7 @@ function M.open(given)
   function dozor.selectors.register(name) M.registered_selectors[name] = true end
   function _G.os.exit() error("os.exit was called", 2) end
   ---@diagnostic enable: duplicate-set-field
-  _G.os.getenv, _G.io.open = noting_absence(os.getenv), noting_absence(io.open)
+  _G.os.getenv, _G.io.open = getenv_noting_absence, open_noting_absence
   _G.io.lines, _G.io.input = opening(io.lines), opening(io.input)
   _G.dofile, _G.loadfile = opening(dofile), opening(loadfile)
   table.insert(package.loaders, note_unknown_name)

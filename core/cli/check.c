@@ -18,6 +18,7 @@
 #include "cli/check_config.h"
 #include "cli/cli.h"
 #include "cli/node_config.h"
+#include "cli/run.h"
 #include "supervisor/machine/spec.h"
 #include "term/read.h"
 #include "vm/eval.h"
@@ -296,11 +297,24 @@ static int check_argument(struct plugins *plugins, char *path)
     return code | (cli_is_directory(path) ? check_folder(plugins, path) : check_file(plugins, path));
 }
 
+/* Reports a store or an attribute in the environment that a node would refuse. */
+static int check_variables(void)
+{
+    struct run_settings s;
+    run_settings_init(&s);
+
+    int code = cli_parse_variable(&cli_run, "--store", &s, &s.host);
+    code |= cli_parse_variable(&cli_run, "--attribute", &s, &s.host);
+    run_settings_fini(&s);
+    return code ? EXIT_FAILED : 0;
+}
+
 static int check_main(int argc, char **argv)
 {
     struct plugins plugins = {0};
     int first = 0;
     int code = cli_parse(&cli_check, argc, argv, &plugins.paths, NULL, &first);
+    code = code ? code : check_variables();
     if (!code && plugins.paths.count > 0)
         code = check_load_plugins(&plugins.host, NULL, &plugins.paths);
 

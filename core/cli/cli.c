@@ -341,8 +341,8 @@ static int parse_flag(const struct cli_option *o, void *ctx, const char *variabl
     return cli_fail(EXIT_USAGE, "%s: expected true or false, got '%s'", variable, value);
 }
 
-static int parse_variable(const struct cli_command *command, const char *option, void *ctx,
-                          struct cli_host *host)
+int cli_parse_variable(const struct cli_command *command, const char *option, void *ctx,
+                       struct cli_host *host)
 {
     char variable[CLI_VARIABLE_MAX];
     const char *value = cli_variable(option, variable);
@@ -480,7 +480,7 @@ int cli_parse(const struct cli_command *command, int argc, char **argv, void *ct
     }
 
     for (size_t n = 0; command->reads_variables && n < listed.count && !code; n++)
-        code = listed.is_given[n] ? 0 : parse_variable(command, listed.names[n], ctx, host);
+        code = listed.is_given[n] ? 0 : cli_parse_variable(command, listed.names[n], ctx, host);
 
     return code ? code : check_count(command, argc - *first, argv + *first);
 }

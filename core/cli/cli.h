@@ -80,6 +80,9 @@ void cli_directory_of(const char *path, char *out, size_t size);
  * Returns 0 on success, -1 if help was requested, or an exit code. */
 int cli_parse(const struct cli_command *command, int argc, char **argv, void *ctx, struct cli_host *host,
               int *first);
+/* Parses the variable of one option, if it is set, as cli_parse does. Returns 0 or an exit code. */
+int cli_parse_variable(const struct cli_command *command, const char *option, void *ctx,
+                       struct cli_host *host);
 /* Writes the name of an option's variable to `name`. Returns its value, or NULL if it is unset or empty. */
 const char *cli_variable(const char *option, char name[static CLI_VARIABLE_MAX]);
 /* Removes the variables of the command's options from the environment, so that subprocesses do not inherit

@@ -386,6 +386,18 @@ a_refused_store_is_shown_with_its_source() {
   expect err "'...@db/shop/cluster', in a local directory"
 }
 
+a_variable_that_a_node_refuses_fails_the_check() {
+  local setting
+  write script.lua <<<'print "started"'
+  for setting in $'DOZOR_STORE=data\r' 'DOZOR_STORE="data"' 'DOZOR_ATTRIBUTE=role=core,site=north '; do
+    run 2 env "$setting" "$dozor" run --node "a@127.0.0.1:$port" script.lua
+    mv err.log refusal.log
+    run 1 env "$setting" "$dozor" check script.lua
+    cmp -s err.log refusal.log || fail "the check and the start disagree about $setting"
+  done
+  run 0 env DOZOR_STORE=data DOZOR_ATTRIBUTE=role=core,site=north "$dozor" check script.lua
+}
+
 the_behaviour_of_a_server_is_resolved() {
   project
   config 'supervisors = { one { behavior = "http_server", args = { { port = 0, behavior = "metre" } } } }'
@@ -607,6 +619,7 @@ run_tests \
   a_selector_that_raises_fails_a_simulation \
   the_behaviour_of_a_server_is_resolved \
   a_refused_store_is_shown_with_its_source \
+  a_variable_that_a_node_refuses_fails_the_check \
   a_misplaced_key_or_suffix_gets_the_right_form \
   an_entry_has_no_named_keys \
   two_supervisors_cannot_have_one_name \

@@ -668,7 +668,8 @@ static void finish(struct http_client *c, struct http_transfer *t, CURLcode err)
 
     long status = t->result.status;
     bool is_redirect = location && ((status >= 301 && status <= 303) || status == 307 || status == 308);
-    if (!err && t->decoder.is_mid_stream && !(is_redirect && t->request.follows_redirects))
+    bool may_be_partial = status == 206 || (is_redirect && t->request.follows_redirects);
+    if (!err && t->decoder.is_mid_stream && !may_be_partial)
         FAIL(t, ERR_CONNECT, "the compressed response body is incomplete");
 
     if (location && !(t->result.location = mem_strndup(location, strlen(location))))

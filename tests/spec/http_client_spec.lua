@@ -186,6 +186,13 @@ describe("a request", function()
     contains(raises("connect_failed", request, { url = url, max_redirects = 0 }).message, "incomplete")
   end)
 
+  it("decodes a range that covers only the beginning of a compressed body", function()
+    local stored_block = "\31\139\8\0\0\0\0\0\0\3\1\5\0\250\255hel" -- of "hello"
+    local headers = "Content-Encoding: gzip\r\nContent-Range: bytes 0-17/28\r\n"
+    local url = url_of((answering(response_text(206, headers, stored_block))))
+    equal(request({ url = url, headers = { range = "bytes=0-17" } }).body, "hel")
+  end)
+
   it("accepts a body that ends with the connection", function()
     equal(request(url_of((closing "HTTP/1.0 200 OK\n\nhi"))).body, "hi")
   end)

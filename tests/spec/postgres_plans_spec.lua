@@ -131,3 +131,36 @@ describe("the checks of the plans and the low watermarks", function()
     equal(serve { 0 }, { "watermarks", "plans", "reply" })
   end)
 end)
+
+--- Calls `test(count, engine, advance)` with a new store of 1,000 vans. `advance(ms)` moves the engine's clock.
+local function with_vans(prefix, test)
+  local engine = postgres.open { url = url, prefix = prefix, role = "queries" }
+  local fill = [[INSERT INTO %s_record (key, token, size, header, state) SELECT convert_to('vans/' || n, 'UTF8'), 1, 1, '["van",1,0]',
+    jsonb_build_object('driver', jsonb_build_object('name', 'd' || n)) FROM generate_series(1, 1000) n]]
+  equal(engine.session:run({ { fill:format(prefix) } }).message, nil)
+
+  local function count(name)
+    local where = { { field = { "driver", "name" }, operator = "=", values = { name } } }
+    return engine:commit({ { "count", { supervisor = "vans", where = where } } })[1].count
+  end
+
+  local real_now_ms = posix.now_ms
+  local now_ms = real_now_ms()
+  posix.now_ms = function() return now_ms end
+  local ok, err = pcall(test, count, engine, function(ms) now_ms = now_ms + ms end)
+  posix.now_ms = real_now_ms
+  engine:close()
+  assert(ok, err)
+end
+
+it("a query that has run without an index uses one soon after it exists", function()
+  with_vans("later", function(count, engine, advance)
+    for _ = 1, 10 do equal(count "d7", 1) end
+    equal(engine:commit { { "build_index", { name = "abc", supervisor = "vans", fields = { { "driver", "name" } } } } }, { true })
+    advance(501)
+
+    engine.session:run { { "BEGIN" }, { "ANALYZE later_record" } }
+    equal(count "d7", 1)
+    equal(engine.session:run { { "SELECT pg_stat_get_xact_numscans('later_index_abc'::regclass) > 0 AS is_used" } }, { { is_used = true } })
+  end)
+end)

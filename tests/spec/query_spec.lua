@@ -234,6 +234,20 @@ end
 
 -- --------------------------------------------------------------------------------------------------------------------- cases --
 
+it("a string does not equal a value with the same JSON text", function()
+  with("spelt", "unindexed", function(put)
+    local values = { ["true"] = true, ["false"] = false, ["-1"] = -1, ["10"] = 10, ["{}"] = {}, ["[1]"] = { 1 }, null = dozor.json.null }
+    for text, value in pairs(values) do
+      put("text " .. text, { a = text })
+      put("value " .. text, { a = value })
+    end
+    for text in pairs(values) do
+      equal(ids_of(dozor.query("spelt", { where = { { "a", "=", text } } })), { "text " .. text })
+      equal(ids_of(dozor.query("spelt", { where = { { "a", "in", { "open", text, "paid" } } } })), { "text " .. text })
+    end
+  end)
+end)
+
 it("a query sees each acknowledged change, wakes nobody, and omits blank and forgotten records", function()
   with("fresh", "unindexed", function(put)
     equal({ dozor.query "fresh" }, { {} })

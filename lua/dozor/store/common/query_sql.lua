@@ -12,8 +12,9 @@ local M = {}
 
 ---@class dozor.store.Dialect
 ---@field columns fun(field: string[]): string, string the two expressions of a field
----@field plain_value? fun(field: string[]): string cheaper than the second expression, and equal to it for a
----   number or a string, but unable to use an index
+---@field plain_value fun(field: string[]): string cheaper than the second expression, and equal to it for the
+---   types in `plain_types`, but unable to use an index. Any other value is no string, or is its JSON text
+---@field plain_types table<string, true>
 ---@field position fun(value: any): string, string their values for a scalar or nil, as constants
 ---@field bytes fun(hex: string): string a literal
 ---@field has_no_slash fun(from: integer): string true if the key has no "/" from that byte on
@@ -119,20 +120,29 @@ end
 
 --- Joins the tests of a field's two expressions, such as "= 4". The first must admit only the type `kind`.
 --- Without an index, the cheap test of the value comes first, and spares most rows the other.
-local function both_tests(dialect, condition, kind, first_test, second_test)
+---@param implies_type? boolean no value of another type passes the cheap test
+local function both_tests(dialect, condition, kind, first_test, second_test, implies_type)
+  local is_plain = condition.is_unindexed and dialect.plain_types[kind]
+  local plain_test = is_plain and dialect.plain_value(condition.field) .. " " .. second_test
+  if plain_test and implies_type then return plain_test end
+
   local first, second = dialect.columns(condition.field)
-  if condition.is_unindexed and kind ~= "boolean" then
-    return ("%s %s AND %s %s"):format(dialect.plain_value(condition.field), second_test, first, first_test)
-  end
+  if plain_test then return ("%s AND %s %s"):format(plain_test, first, first_test) end
   return ("%s %s AND %s %s"):format(first, first_test, second, second_test)
+end
+
+--- Whether the value is a string that cannot be the JSON text of a boolean, a number or a table.
+local function is_only_text(value)
+  return type(value) == "string" and value ~= "true" and value ~= "false" and not value:find "^[-%d[{]"
 end
 
 --- One term for each type, so that an index can be used when all values have the same type.
 local function membership(dialect, condition, values)
   local groups, terms = {}, {}
   for _, value in ipairs(values) do
-    local group = groups[type(value)] or { {}, {} }
+    local group = groups[type(value)] or { {}, {}, is_only_text = true }
     groups[type(value)] = group
+    group.is_only_text = group.is_only_text and is_only_text(value)
     for column, literal in ipairs { dialect.position(value) } do
       if not group[column][literal] then table.insert(group[column], literal) end
       group[column][literal] = true
@@ -142,11 +152,9 @@ local function membership(dialect, condition, values)
   for _, kind in ipairs { "boolean", "number", "string" } do
     local group = groups[kind]
     if group then
-      local firsts, seconds = table.concat(group[1], ", "), table.concat(group[2], ", ")
-      table.insert(
-        terms,
-        both_tests(dialect, condition, kind, "IN (" .. firsts .. ")", "IN (" .. seconds .. ")")
-      )
+      local first_test = ("IN (%s)"):format(table.concat(group[1], ", "))
+      local second_test = ("IN (%s)"):format(table.concat(group[2], ", "))
+      table.insert(terms, both_tests(dialect, condition, kind, first_test, second_test, group.is_only_text))
     end
   end
 

@@ -5,6 +5,7 @@
 
 local core = require "dozor.core"
 local store_operations = require "dozor.store.common.operations"
+local posix = require "dozor.store.common.posix"
 local query_sql = require "dozor.store.common.query_sql"
 local session = require "dozor.store.postgres.session"
 local sql = require "dozor.store.postgres.sql"
@@ -24,6 +25,7 @@ local MAX_PROBED_MESSAGES = 1000 -- each probe searches all messages that its st
 local FOLLOWS_SERVER = util.set_of { "save", "has_version", "find_request", "enqueue" }
 local IS_LAZY = { insert = true, locked = true, locked_messages = true } -- the claim flushes the insert
 local HAS_WATERMARK = { read = true, read_messages = true }
+local INDEXES_VALID_MS = 500 -- a query may overlook an index whose build began at most this long ago
 local NOTHING = {}
 
 -- ---------------------------------------------------------------------------------------------- compiling --
@@ -375,14 +377,39 @@ end
 --- new connection would not help.
 local GENERATED = {}
 
+local function query_transaction(self, query, text)
+  return { { self.settings.query, ("%d"):format(query.timeout_ms or 0) }, { text } }
+end
+
+--- Whether the last name of a condition's field occurs in the expression of some index.
+local function may_be_indexed(self, condition)
+  return self.index_sql:find("'" .. condition.field[#condition.field] .. "'", 1, true) ~= nil
+end
+
+--- Marks the conditions whose fields are in no index. A wrong mark could only make the query slower. A query
+--- whose fields are known to have indexes never waits for the catalogue.
+local function mark_unindexed(self, query)
+  for _, condition in ipairs(query.where) do
+    if not may_be_indexed(self, condition) and posix.now_ms() > self.index_sql_valid_until then
+      local text = expand(sql.INDEX_EXPRESSIONS, self.prefix)
+      local row = self.session:run(query_transaction(self, query, text))[1]
+      if not row then return end
+
+      self.index_sql = row.sql or ""
+      self.index_sql_valid_until = posix.now_ms() + INDEXES_VALID_MS
+    end
+    condition.is_unindexed = not may_be_indexed(self, condition)
+  end
+end
+
 local function run_query(self, query, text, convert)
-  local settings = { self.settings.query, ("%d"):format(query.timeout_ms or 0) }
-  local outcome = self.session:run { settings, { text } }
+  local outcome = self.session:run(query_transaction(self, query, text))
   if outcome.sqlstate == CANCELLED then return { has_timed_out = true } end
   return convert(rows_or_raise(outcome))
 end
 
 function GENERATED.query(self, query)
+  mark_unindexed(self, query)
   local text =
     sql.QUERY_PAGE:format(store_operations.QUERY_BYTES, query_sql.select(sql.DIALECT, self.prefix, query))
   return run_query(self, query, text, function(rows)
@@ -395,6 +422,7 @@ function GENERATED.query(self, query)
 end
 
 function GENERATED.count(self, query)
+  mark_unindexed(self, query)
   return run_query(self, query, query_sql.count(sql.DIALECT, self.prefix, query), unpack)
 end
 

@@ -164,3 +164,29 @@ it("a query that has run without an index uses one soon after it exists", functi
     equal(engine.session:run { { "SELECT pg_stat_get_xact_numscans('later_index_abc'::regclass) > 0 AS is_used" } }, { { is_used = true } })
   end)
 end)
+
+it("only repeated queries are prepared, in a limited number and for a limited time", function()
+  with_vans("repeated", function(count, engine, advance)
+    local function prepared()
+      return engine.session:run({ { "SELECT count(*) AS count FROM pg_prepared_statements WHERE statement LIKE '%_record %'" } })[1].count
+    end
+
+    for n = 1, 5 do equal(count("d" .. n), 1) end
+    equal(prepared(), 0)
+    for _ = 1, 10 do equal(count "d1", 1) end
+    equal(prepared(), 1)
+
+    engine.session:run { { "DELETE FROM repeated_record WHERE key = 'vans/1'" } }
+    equal(count "d1", 0)
+    engine.session:run { { "DEALLOCATE ALL" } }
+    equal(count "d1", 0)
+
+    for n = 1, 100 do
+      for _ = 1, 4 do count(("x"):rep(500) .. n) end
+    end
+    truthy(prepared() > 1 and prepared() < 50)
+
+    advance(1001)
+    equal({ count "d2", prepared() }, { 1, 0 })
+  end)
+end)

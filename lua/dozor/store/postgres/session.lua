@@ -390,6 +390,13 @@ local function prepare(self, text)
   if not receive_transaction(self, 2).sqlstate then self.prepared[text] = name end
 end
 
+--- Frees all prepared statements. Those that are still in use are then prepared again.
+function M:forget_prepared()
+  if not self.prepared or not next(self.prepared) then return end
+  self.prepared = {}
+  self:run { { "DEALLOCATE ALL" } }
+end
+
 --- Discards the cached plans if a table or an index has changed its size class. The plan for an empty table
 --- is slow for a full one, and a table can fill long before it is analysed. If a table is locked, the sizes
 --- are unknown.

@@ -26,6 +26,7 @@ local FOLLOWS_SERVER = util.set_of { "save", "has_version", "find_request", "enq
 local IS_LAZY = { insert = true, locked = true, locked_messages = true } -- the claim flushes the insert
 local HAS_WATERMARK = { read = true, read_messages = true }
 local INDEXES_VALID_MS = 500 -- a query may overlook an index whose build began at most this long ago
+local QUERY_PERIOD_MS, UNPREPARED_RUNS, COUNTED_QUERY_BYTES = 1000, 3, 64 * 1024 -- see is_frequent_query
 local NOTHING = {}
 
 -- ---------------------------------------------------------------------------------------------- compiling --
@@ -402,8 +403,30 @@ local function mark_unindexed(self, query)
   end
 end
 
+--- Counts a run of a query, and returns whether to prepare it. Planning costs more than running a small
+--- query, but many queries have values or a cursor of their own. The counts and the prepared statements last
+--- for only one period, because the best plan depends on the size of the table.
+local function is_frequent_query(self, text)
+  local recent = self.recent_queries
+  if not recent or posix.now_ms() > recent.ends_at then
+    self.session:forget_prepared()
+    recent = { runs = {}, bytes = 0, ends_at = posix.now_ms() + QUERY_PERIOD_MS }
+    self.recent_queries = recent
+  end
+
+  if not recent.runs[text] then
+    if recent.bytes + #text > COUNTED_QUERY_BYTES then return false end
+    recent.bytes = recent.bytes + #text
+  end
+  recent.runs[text] = (recent.runs[text] or 0) + 1
+  return recent.runs[text] > UNPREPARED_RUNS
+end
+
 local function run_query(self, query, text, convert)
-  local outcome = self.session:run(query_transaction(self, query, text))
+  local transaction = query_transaction(self, query, text)
+  transaction.is_frequent = is_frequent_query(self, text)
+
+  local outcome = self.session:run_all({ transaction })[1]
   if outcome.sqlstate == CANCELLED then return { has_timed_out = true } end
   return convert(rows_or_raise(outcome))
 end

@@ -376,8 +376,17 @@ static int unwrap(struct build *out, struct read *r)
     return v.type == TERM_ARRAY ? unwrap_all(out, r, v.as.count) : OK;
 }
 
+/* A wrapper's key begins with "$", which another program may have written as an escape. */
+static bool may_have_wrapper(const char *text, size_t len)
+{
+    return memchr(text, '$', len) || (memchr(text, '\\', len) && memmem(text, len, "\\u0024", 6));
+}
+
 int state_json_read(struct build *out, const char *text, size_t len)
 {
+    if (!may_have_wrapper(text, len))
+        return json_read_saved(out, text, len, MAX_LEVELS);
+
     struct build b = BUILD_EMPTY;
     struct read r;
     int err = json_read_saved(&b, text, len, MAX_LEVELS);

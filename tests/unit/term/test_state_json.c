@@ -58,6 +58,7 @@ static void a_database_may_reorder_and_respell(void **state)
     check_round("{\"$pairs\": [[1, 2]], \"a\": 100000000000000000000000}",
                 "{\"a\":1e+23,\"$pairs\":[[1,2]]}");
     check_round("-0.0", "0");
+    check_round("{\"\\u0024bytes\":\"6162\"}", "\"ab\"");
     check_round("{\"$bytes\":\"6162\"}", "\"ab\"");
 }
 

@@ -78,20 +78,20 @@ local function differences(old, new)
   return removed, added
 end
 
+local function copy_change(rules, name, old, new)
+  local old_copy, is_old_truncated = redaction.copy(name, old, VALUE_BYTES, rules.is_left_out)
+  local new_copy, is_new_truncated = redaction.copy(name, new, VALUE_BYTES, rules.is_left_out)
+  return { old = old_copy, new = new_copy, is_cut = is_old_truncated or is_new_truncated or nil }
+end
+
 --- Returns the entry { old, new, is_cut } for one changed field. Values are truncated to VALUE_BYTES. The
 --- first bytes of a large table would rarely include the change, so if a table is too large, only the entries
 --- that differ are copied.
 local function change_of(rules, name, old, new)
-  local function copy(before, after)
-    local old_copy, is_old_truncated = redaction.copy(name, before, VALUE_BYTES, rules.is_left_out)
-    local new_copy, is_new_truncated = redaction.copy(name, after, VALUE_BYTES, rules.is_left_out)
-    return { old = old_copy, new = new_copy, is_cut = is_old_truncated or is_new_truncated or nil }
-  end
-
-  local change = copy(old, new)
+  local change = copy_change(rules, name, old, new)
   if not change.is_cut or type(old) ~= "table" or type(new) ~= "table" then return change end
 
-  change = copy(differences(old, new))
+  change = copy_change(rules, name, differences(old, new))
   change.is_cut = true
   return change
 end
@@ -107,30 +107,33 @@ local function shortened(name)
   return (redaction.copy(nil, text, NAME_BYTES))
 end
 
+local function add_change(row, rules, count, name, old, new)
+  if count > MAX_CHANGES then
+    row.is_cut = true
+  elseif not rules.is_left_out[name] then
+    local change = change_of(rules, name, old, new)
+    row.changes[shortened(name)] = change
+    row.is_cut = row.is_cut or change.is_cut
+  end
+end
+
 --- Adds the differences between two values of a record to a row. Returns whether there are any.
 local function add_changes(row, rules, before, after)
   row.changes = {}
   if before == after then return false end
 
-  local old, new = differences(fields_of(before), fields_of(after))
-  local count = 0
-
-  local function add(name)
-    count = count + 1
-    if count > MAX_CHANGES then
-      row.is_cut = true
-    elseif not rules.is_left_out[name] then
-      local change = change_of(rules, name, old[name], new[name])
-      row.changes[shortened(name)] = change
-      row.is_cut = row.is_cut or change.is_cut
+  local old, new, count = fields_of(before), fields_of(after), 0
+  for name, item in pairs(old) do
+    if not is_same(item, new[name]) then
+      count = count + 1
+      add_change(row, rules, count, name, item, new[name])
     end
   end
-
-  for name in pairs(old) do
-    add(name)
-  end
-  for name in pairs(new) do
-    if old[name] == nil then add(name) end
+  for name, item in pairs(new) do
+    if old[name] == nil then
+      count = count + 1
+      add_change(row, rules, count, name, nil, item)
+    end
   end
   return count > 0
 end

@@ -36,16 +36,17 @@ fail() {
 }
 
 # wait_until [SECONDS] COMMAND...: repeats the command until it succeeds. Returns 1 after SECONDS (default 30), so
-# write `wait_until ... || fail "why"`.
+# write `wait_until ... || fail "why"`. The pause grows from 20 to 200 ms, or a long wait would take a core from other tests.
 wait_until() {
-  local deadline=$((SECONDS + 30 * time_scale))
+  local deadline=$((SECONDS + 30 * time_scale)) pause_ms=20
   if [[ $1 =~ ^[0-9]+$ ]]; then
     deadline=$((SECONDS + $1 * time_scale))
     shift
   fi
   until "$@"; do
     [ "$SECONDS" -lt "$deadline" ] || return 1
-    sleep 0.02
+    sleep "${pause_ms}e-3"
+    pause_ms=$((pause_ms < 200 ? pause_ms + 5 : 200))
   done
 }
 
@@ -78,6 +79,8 @@ start_piped() {
 
 says() { grep -sqF -- "$2" "$work/$1.log"; }
 expect() { says "$1" "$2" || fail "$1.log does not say: $2"; }
+# A node's log has a thread of its own, so a line may appear after the effect that it describes.
+expect_soon() { wait_until says "$1" "$2" || fail "$1.log does not say: $2"; }
 gone() { ! kill -0 "$1" 2>/dev/null; }
 
 # have_ended PID...: each process is gone or a zombie.

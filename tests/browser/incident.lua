@@ -274,7 +274,7 @@ case("the page outlives killed nodes, and shows no health while it has none", fu
   write("stranger.lua", 'require("dozor").sleep "infinity"')
   start "run --workers 1 stranger.lua" -- the command must never turn to this node
   local cluster = start "up cluster.lua"
-  read("b.pid", "\n")
+  await("b takes commands", function() return uv.fs_stat(("%s/dozor/b@127.0.0.1:%d.sock"):format(work, port + 1)) end)
   start "dashboard --node b > urls"
   page:visit(read("urls", "^(%S+)\n"))
   see(".state-of-all", "2 of 2 nodes up")

@@ -339,8 +339,8 @@ dozor.sleep "infinity"
 LUA
   start pool env DOZOR_DASHBOARD_KEY=k "$dozor" run --dashboard "127.0.0.1:$port" "$work/pool.lua"
   wait_until 30 answers "$port" '/query/log?key=k&of=office/printers' 'program exited' 2>/dev/null || fail "no line"
-  fetch "$port" '/query/log?key=k&of=office/printers'
-  expect fetched "out of ink program=sh stream=stderr part_of=office/printers"
+  wait_until answers "$port" '/query/log?key=k&of=office/printers' "out of ink program=sh stream=stderr part_of=office/printers" ||
+    fail "no line of the program"
   fetch "$port" '/query/log?key=k&of=a%20%22b/%F4%8F%BF%A9'
   expect fetched "odd id"
   kill "$started"

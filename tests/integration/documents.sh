@@ -14,7 +14,7 @@ local function keep_calling(customer)
     local url = ("http://127.0.0.1:%d/echo/%s"):format(os.getenv "DOZOR_PORT_BASE", text)
     local ok, response = pcall(dozor.http.request, { url = url, timeout_ms = 60000 })
     local is_right = ok and response.status == 200 and response.body == text
-    io.stderr:write(is_right and "right\n" or ("WRONG: %s\n"):format(response.body or tostring(response)))
+    io.stderr:write(is_right and ("right %d\n"):format(customer) or ("WRONG: %s\n"):format(response.body or tostring(response)))
   end
 end
 
@@ -33,7 +33,7 @@ start_service() {
 local dozor = require "dozor"
 return function(request)
   local call = { method = "echo", params = { request.params.text } }
-  return dozor.call(dozor.address("workers", "pool"), call, { retry = $1 })
+  return dozor.call(dozor.address("workers", "pool"), call, { retry = $1, timeout_ms = 3600000 })
 end
 LUA
   echo "one two three" >text
@@ -44,13 +44,18 @@ LUA
 }
 
 count_answers() { grep -c right "$work/customers.log"; }
-exceeds() { [ "$(count_answers)" -gt "$1" ]; }
+
+# are_served ANSWERS: 100 more answers have arrived, and no customer is left waiting for a call that was lost.
+are_served() {
+  awk -v before="$1" '/^right/ && ++count > before && !seen[$2]++ { customers++ }
+    END { exit !(count > before + 100 && customers == 16) }' "$work/customers.log"
+}
 
 goes_on() {
   local answers
   answers="$(count_answers)"
   expect_result "$(upload 2 text)" text 3
-  wait_until exceeds $((answers + 100)) || fail "the service has stopped $1"
+  wait_until are_served "$answers" || fail "the service has stopped $1"
   ! says customers WRONG || fail "a request has failed $1"
 }
 

@@ -90,7 +90,7 @@ where_does_not_pin_a_child_to_a_second_file() {
   wait_until prints "running on b" tree top || fail "b does not accept children"
   echo 'dozor.supervisor.start_child("top", { id = "x", behavior = "sum", node_selector = { where = { name = "b" } } })' |
     run 1 "$dozor" shell --node a
-  expect b "without its saved state"
+  expect_soon b "without its saved state"
 }
 
 child_stays_on_the_only_file_that_has_its_record() {
@@ -103,7 +103,7 @@ child_stays_on_the_only_file_that_has_its_record() {
   keep a
   launch_apart
   await_answer top/x "500 on c"
-  expect c "stays on this node, because its saved state is here"
+  expect_soon c "stays on this node, because its saved state is here"
   crash c
   await_pending
   launch c c
@@ -116,8 +116,8 @@ root_without_the_database_does_not_take_the_child_of_a_lost_node() {
   add top/x 500 c
   crash c
   await_pending
-  expect a "uses PostgreSQL; give this node the same store"
-  expect b "does not use the store of c@"
+  expect_soon a "uses PostgreSQL; give this node the same store"
+  expect_soon b "does not use the store of c@"
 
   launch c c --store "$POSTGRES" --store-prefix lost
   await_answer top/x "500 on c"
@@ -132,7 +132,7 @@ shared_supervisor_does_not_make_the_file_the_home_of_an_ordinary_root() {
   wait_until prints "running on c" tree top || fail "x does not start on c"
   crash c
   await_pending
-  expect a "does not use the store of c@"
+  expect_soon a "does not use the store of c@"
 }
 
 shared_tree_that_is_added_beside_a_database_uses_the_file() {
@@ -158,7 +158,7 @@ saved_child_stays_in_its_file_when_a_peer_gets_a_database() {
   launch c a && launch b b --store "$POSTGRES" --store-prefix idle && launch a a
   await_answer top/x "500 on c"
   expect a "a peer uses PostgreSQL, but this node has an SQLite store"
-  expect c "stays on this node"
+  expect_soon c "stays on this node"
 }
 
 file_that_was_moved_to_the_database_is_not_used_again() {

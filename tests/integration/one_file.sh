@@ -18,6 +18,11 @@ root_on_b() {
 # reorder: lists b first, so that the root runs there.
 reorder() { sed -i 's/node("a", 0), node("b", 1)/node("b", 1), node("a", 0)/' {a,b,c}/cluster.lua; }
 
+# after_node NODE: the root's children start once NODE is connected. A first node would wait only a second for it.
+after_node() {
+  sed -i "s/children = { /&{ id = 'probe', behavior = 'cache', node_selector = { node = '$1' } }, /" {a,b,c}/cluster.lua
+}
+
 # --- where the file is ---
 
 new_first_node_leaves_the_child_on_the_old_file() {
@@ -45,6 +50,7 @@ empty_file_of_an_earlier_version_does_not_count_but_one_with_records_does() {
   run 0 env -u DOZOR_SECRET_FILE "$dozor" run --store shared:b/dozor-state/cluster empty.lua
 
   reorder
+  after_node a
   launch_apart
   await_answer top/x "70 on a"
   [ ! -e b/dozor-state/cluster.db.here ] || fail "the empty file counts"
@@ -60,7 +66,7 @@ roots_node_without_the_file_does_not_warn_of_a_child_that_runs_beside_it() {
 
   run 0 "$dozor" shell --node b <<<'dozor.supervisor.start_child("top", { id = "x", behavior = "sum" })'
   add top/x 5 a
-  expect b "leaves durable children to a@"
+  expect_soon b "leaves durable children to a@"
   ! says b "postgresql://" || fail "b advises a database, although the child runs"
 }
 
@@ -69,6 +75,7 @@ lost_file_is_an_outage_until_a_backup_is_restored() {
   root_on_b 'sum "x", { id = "plain", behavior = "cache" }'
   launch_apart
   add own/x 70 b
+  await_note a
   run 0 "$dozor" state backup "$work/lost.db" --node b
   stop b
   rm -r b/dozor-state
@@ -76,9 +83,9 @@ lost_file_is_an_outage_until_a_backup_is_restored() {
   launch b b
   local restore="dozor state restore BACKUP --store $work/b/dozor-state/cluster.db"
   await_status "which no longer has it; stop this node and run \`$restore\`, or run \`$(keep_of b)\`"
-  expect b "$(keep_of b)"
+  expect_soon b "$(keep_of b)"
   ! says b crashed || fail "the waiting child is logged as crashed"
-  prints running tree own || fail "the other child does not run"
+  wait_until prints running tree own || fail "the other child does not run"
   has_no_file a b c
 
   stop b
@@ -104,6 +111,7 @@ node_that_lists_no_other_asks_a_connected_peer() {
 
 first_node_dials_the_listed_nodes_that_are_not_its_seeds() {
   new_cluster 'sum "x"'
+  after_node b
   local slow='reconnect_base_delay_ms = 3600000, reconnect_max_delay_ms = 3600000'
   sed -i "s/^return { /&cluster = { seeds = { node('a', 0).id }, $slow }, /" {a,b}/cluster.lua
   write b/dozor-state/cluster.db.elsewhere <<<"a@127.0.0.1:$port"
@@ -150,6 +158,7 @@ deleted_file_voids_its_note_and_keep_begins_with_no_state() {
   root_on_b 'sum "x"'
   launch_apart
   add own/x 70 b
+  await_note a
   stop b
   rm -f b/dozor-state/cluster.db{,-wal,-shm}
 
@@ -166,7 +175,7 @@ new_store_waits_for_every_known_node() {
   root_on_b 'sum "x"'
   launch a a && launch b b
   await_status "c@127.0.0.1:$((port + 2)) has not said whether it has a store; start it, or give all nodes one store"
-  expect b "$(keep_of b)"
+  expect_soon b "$(keep_of b)"
   has_no_file a b
 
   launch c c
@@ -187,7 +196,8 @@ frozen_peer_delays_the_file_but_fails_no_start() {
   sed -i 's/^return { /&cluster = { suspect_after_ms = 1800000, down_after_ms = 3600000 }, /' {a,b,c}/cluster.lua
   launch_apart
   wait_until prints top tree || fail "the root does not start"
-  await_status "3 of 3"
+  expect_soon a "node up peer_node=b@"
+  expect_soon a "node up peer_node=c@"
 
   kill -STOP "${pids[c]}"
   run 0 "$dozor" shell --node a <<<'dozor.supervisor.start_child("top", { id = "x", behavior = "sum", node_selector = { node = "a" } })'
@@ -226,7 +236,7 @@ child_that_cannot_run_beside_the_file_is_pending_and_ends_no_node() {
   add top/x 5 a
   await_status "2 pending: "
   await_status "the cluster's SQLite file is in the folder of a@127.0.0.1:$port; give all nodes one store (postgresql://...)"
-  prints "3 of 3" status || fail "a node has ended"
+  await_status "3 of 3"
   has_no_file b c
 }
 
@@ -281,6 +291,7 @@ LUA
 
   run 0 "$dozor" shell --node a <<<'dozor.supervisor.start_child("top", { id = "x", behavior = "sum" })'
   add top/x 5 a
+  await_note b
   for call in 'query "top"' 'count "top"' 'history("top", "x")'; do
     run 0 "$dozor" shell --node b <<<"print(select(2, pcall(function() return dozor.$call end)))"
     expect out "store_unavailable: the cluster's SQLite file"
@@ -355,6 +366,7 @@ renamed_config_lets_no_root_create_the_file_in_another_folder() {
   rm -r {a,b,c}/dozor-state && mkdir a/dozor-state && mv earlier.db a/dozor-state
   sed -i 's/name = "top"/name = "idle"/' {a,b,c}/cluster.lua
   reorder
+  after_node a
   launch a a && launch c c
   await_status "2 of 3"
   launch b b
@@ -397,11 +409,11 @@ notes_of_commands_belong_to_the_directorys_owner() {
   run 2 "$dozor" state keep --store missing/folder
   expect err "cannot write missing/folder/cluster.db.here"
 
-  mkdir named
-  touch named/shop.db.nodes
-  run 2 "$dozor" state keep --store named
-  expect err "specify the file, as in --store named/shop.db"
-  [ ! -e named/cluster.db.here ] || fail "a note was written for a file that no host uses"
+  mkdir shared
+  touch shared/shop.db.nodes
+  run 2 "$dozor" state keep --store shared
+  expect err "specify the file, as in --store shared/shop.db"
+  [ ! -e shared/cluster.db.here ] || fail "a note was written for a file that no host uses"
 }
 
 check_reports_shared_supervisors_that_the_nodes_would_refuse() {

@@ -39,11 +39,10 @@ choose_ids() { # choose_ids HOST
 # start_a [WRAPPER...] and start_b [WRAPPER...] start the nodes. b dials a.
 start_a() {
   start a "$@" copy/bin/dozor run --store memory node.lua "$a"
-  await a "is listening"
+  expect_soon a "is listening"
 }
 start_b() { start b "$@" copy/bin/dozor run --store memory node.lua "$b" "$a"; }
 
-await() { wait_until says "$1" "$2" || fail "$1.log does not say: $2"; }
 expect_no() { ! says "$1" "$2" || fail "$1.log says: $2"; }
 
 stop_nodes() {
@@ -52,7 +51,7 @@ stop_nodes() {
 }
 
 expect_refusal() {
-  await "$1" "the nodes run as different users"
+  expect_soon "$1" "the nodes run as different users"
   expect "$1" --secret-file
   expect_no "$1" "has a peer"
 }
@@ -61,7 +60,7 @@ expect_cluster() { # expect_cluster [WRAPPER...]
   choose_ids 127.0.0.1
   start_a "$@"
   start_b "$@"
-  await a "has a peer"
+  expect_soon a "has a peer"
   stop_nodes
 }
 
@@ -88,7 +87,7 @@ another_user_cannot_pose_as_an_absent_node_which_joins_later() {
     kill "$impostor"
     wait "$impostor"
     start_a
-    await b "has a peer"
+    expect_soon b "has a peer"
     stop_nodes
   done
 }
@@ -108,7 +107,7 @@ bytes_from_a_closed_socket_are_ignored() {
     kill -CONT "$started"
 
     start_b
-    await a "$b"
+    expect_soon a "$b"
     expect_no a "cannot establish a link"
     stop_nodes
   done
@@ -119,7 +118,7 @@ two_users_join_with_a_secret_or_insecure() {
     choose_ids 127.0.0.1
     start_a env "$setting"
     start_b "${as_nobody[@]}" env "$setting"
-    await a "has a peer"
+    expect_soon a "has a peer"
     stop_nodes
   done
 }
@@ -134,7 +133,7 @@ overflow_uid_needs_a_generated_secret_only_in_a_user_namespace() {
   expect_no a "$GENERATED"
   for mapping in --user --map-user=65534; do
     expect_cluster unshare "$mapping"
-    expect a "$GENERATED"
+    expect_soon a "$GENERATED"
   done
 }
 
@@ -142,11 +141,11 @@ without_netlink_only_the_same_user_joins() {
   mkdir other && chown 65534 other
   choose_ids 127.0.0.1
   start_a "$without_netlink"
-  expect a "$GENERATED"
+  expect_soon a "$GENERATED"
 
   for setting in WITH_INSECURE=1 XDG_RUNTIME_DIR="$work/other" XDG_RUNTIME_DIR="$work"; do
     start_b "$without_netlink" "${as_nobody[@]}" env "$setting"
-    await b "cannot establish a link"
+    expect_soon b "cannot establish a link"
     expect_no b "has a peer"
     kill "$started"
     wait "$started"
@@ -154,7 +153,7 @@ without_netlink_only_the_same_user_joins() {
   expect_no a "has a peer"
 
   start_b "$without_netlink"
-  await a "has a peer"
+  expect_soon a "has a peer"
 }
 
 without_netlink_a_node_that_cannot_save_its_secret_runs_alone() {
@@ -162,8 +161,8 @@ without_netlink_a_node_that_cannot_save_its_secret_runs_alone() {
   start_a "$without_netlink" env XDG_RUNTIME_DIR="$work/missing"
   start_b "$without_netlink" env XDG_RUNTIME_DIR="$work/missing"
 
-  await b secret_mismatch
-  expect a "no other node can join"
+  expect_soon b secret_mismatch
+  expect_soon a "no other node can join"
   expect a "$work/missing/dozor"
   expect_no a "has a peer"
 }

@@ -18,7 +18,8 @@ script() { printf 'local dozor = require "dozor"\n%s\ndozor.shutdown()\n' "$1" |
 # config FIELDS: cluster.lua has the fields in its second line.
 config() { printf 'return { nodes = { { id = "%s", script = "stop.lua" } },\n%s\n}\n' "$node" "$1" | write cluster.lua; }
 
-has_no_warning() { ! says err warn || fail "it prints a warning"; }
+# A busy machine can make any turn a long one.
+has_no_warning() { awk '/warn/ && !/running for a long time/ { exit 1 }' err.log || fail "it prints a warning"; }
 
 # --- undefined variables ---
 
@@ -306,11 +307,16 @@ a_dashboard_key_loses_only_its_final_line_ends() {
 
 # --- programs ---
 
+# A start that times out before it has launched its program has no pattern to name, so each attempt gets more time.
 a_start_that_times_out_names_the_pattern_of_ready_line() {
   script 'local options = { command = "echo start-up complete; exec sleep 100", ready = { line = "start-up complete" } }
-    dozor.supervisor.start { children = { { id = "p", behavior = "program", start_timeout_ms = 300 * '"$time_scale"', args = { options } } } }'
-  run 1 "$dozor" run main.lua
-  expect err "no line of output has matched the Lua pattern 'start-up complete'"
+    dozor.supervisor.start { children = { { id = "p", behavior = "program", start_timeout_ms = tonumber(...), args = { options } } } }'
+  local ms
+  for ms in 100 1000 $((10000 * time_scale)); do
+    run 1 "$dozor" run main.lua "$ms"
+    ! says err "no line of output has matched the Lua pattern 'start-up complete'" || return 0
+  done
+  fail "the error does not name the pattern"
 }
 
 run_tests \

@@ -45,7 +45,6 @@ got() { [ "$(<status)" = "$1" ] && grep -qF -- "${2:-}" reply || fail "expected 
 open_files() { find "/proc/$started/fd" -lname "$work/files/*" 2>/dev/null | wc -l; }
 has_open() { [ "$(open_files)" -eq "$1" ]; }
 peak_mb() { awk '/^VmHWM/ { print int($2 / 1024) }' "/proc/$started/status"; }
-expect_soon() { wait_until says node "$1" || fail "the log does not say: $1"; }
 is_sanitized() { grep -q 'lib[at]san' "/proc/$started/maps"; }
 
 begin_upload() { # sends the head and a part of scan on descriptor 5
@@ -84,7 +83,7 @@ other_routes_log_the_limit() {
   serve
   put /notes -T scan
   got 413 max_message_bytes
-  expect_soon "the request body exceeds max_message_bytes"
+  expect_soon node "the request body exceeds max_message_bytes"
   ! says node wrapped || fail "a router that is not wrapped has warned"
 }
 
@@ -106,6 +105,7 @@ a_reload_lets_an_upload_finish() {
   write_routes 1
   serve
   begin_upload
+  wait_until "$dozor" status >status.log 2>&1 || fail "the node takes no commands"
   write_routes 2
   start reload "$dozor" reload
   has_new_code() { put /files -d small && grep -q "version 2" reply; }
@@ -172,7 +172,7 @@ stalled_uploads_end_by_their_timeout() {
   serve "message_timeout_ms = 500"
   run 0 "$dozor" run stall.lua "$port" 500
   wait_until has_open 0 || fail "$(open_files) files are still open"
-  expect_soon message_timeout_ms
+  expect_soon node message_timeout_ms
   ! says node " error " && [ -z "$(ls -A files)" ] || fail "a handler has crashed, or a file is left"
 }
 
@@ -183,7 +183,7 @@ forms_do_not_use_up_the_descriptors() {
   for _ in {1..100}; do parts+=(-F doc=@cluster.lua); done
   put /files "${parts[@]}"
   got 503
-  expect_soon "too few file descriptors"
+  expect_soon node "too few file descriptors"
   wait_until has_open 0 || fail "$(open_files) files are still open"
 }
 

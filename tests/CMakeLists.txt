@@ -9,7 +9,7 @@ set(dozor $<TARGET_FILE:dozor-bin>)
 if(DOZOR_TEST_PROGRAM)
   set(dozor ${DOZOR_TEST_PROGRAM})
 endif()
-set(with_postgres bash ${CMAKE_CURRENT_SOURCE_DIR}/support/with_postgres.sh)
+set(with_postgres bash ${CMAKE_CURRENT_SOURCE_DIR}/support/with_postgres.sh --no-fsync)
 
 # DOZOR_TEST_TIME_SCALE, as it is set when CMake runs, also multiplies each test's TIMEOUT.
 set(time_scale 1)

@@ -8,8 +8,6 @@ ask() { psql -qAt -v ON_ERROR_STOP=1 "$POSTGRES" -c "$1"; }
 is() { [ "$(ask "$2")" = "$1" ]; }
 becomes() { wait_until 20 is "$@" || fail "the result is not $1: $2"; }
 
-ask "ALTER SYSTEM SET fsync = off" && ask "SELECT pg_reload_conf()" >/dev/null # no test crashes the server
-
 hold() { # hold SQL: runs it in a transaction that stays open until `finish`
   rm -f "$work/sql"
   mkfifo "$work/sql"

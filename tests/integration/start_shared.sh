@@ -4,7 +4,6 @@ dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 export XDG_RUNTIME_DIR="$work/run"
 mkdir -m 700 "$XDG_RUNTIME_DIR"
-psql -qAt "$POSTGRES" -c "ALTER SYSTEM SET fsync = off" -c "SELECT pg_reload_conf()" >/dev/null
 
 write behaviors/meter.lua <<'LUA'
 return { durable = { "n" }, init = function() return { n = 0 } end, handle_call = function(add, s) s.n = s.n + add return s.n end }

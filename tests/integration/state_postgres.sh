@@ -12,8 +12,6 @@ sessions() { ask "SELECT pid FROM pg_stat_activity WHERE application_name = 'doz
 end_sessions() { for pid in $(sessions); do ask "SELECT pg_terminate_backend($pid)" >/dev/null; done; }
 standbys() { ask "ALTER SYSTEM SET synchronous_standby_names = '$1'" && ask "SELECT pg_reload_conf()" >/dev/null; }
 
-ask "ALTER SYSTEM SET fsync = off" && ask "SELECT pg_reload_conf()" >/dev/null # no test crashes the server
-
 counting() { # counting PREFIX [KEY...]: a host that counts until it is stopped; its pid is in $host
   start counting "$dozor" run --log-format json --store "$POSTGRES" --store-prefix "$1" --store-connections 1 \
     "$work/count.lua" 1000000 "${@:2}"

@@ -13,7 +13,6 @@ if [ -n "${POSTGRES:-}" ]; then
     store="${POSTGRES/\/postgres\?//$1?}"
   }
   old_store() { new_database "$1" && psql -q -v ON_ERROR_STOP=1 "$store" -f "$old/postgres.sql" || fail "the fixture does not load"; }
-  psql -qAt "$POSTGRES" -c "ALTER SYSTEM SET fsync = off" -c "SELECT pg_reload_conf()" >/dev/null # no test crashes the server
 else
   ask() { ask_sqlite "$store" "$1"; }
   old_store() {

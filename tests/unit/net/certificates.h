@@ -74,7 +74,7 @@ static inline void certificates_write(X509 *x, char path[64])
 
 #define CERTIFICATES_YEAR (365 * 86400L)
 
-static inline inline void certificates_make(struct certificates *c)
+static inline void certificates_make(struct certificates *c)
 {
     EVP_PKEY *ca_key = EVP_EC_gen("P-256"), *key = EVP_EC_gen("P-256");
     X509 *ca = certificates_sign(ca_key, "test ca", NULL, ca_key, CERTIFICATES_YEAR, NULL);
@@ -91,7 +91,7 @@ static inline inline void certificates_make(struct certificates *c)
 
 /* Overwrites the certificate and key files with a new key and certificate from the same authority. Other
  * files are not changed. */
-static inline inline void certificates_renew(struct certificates *c, long valid_secs, const char *names)
+static inline void certificates_renew(struct certificates *c, long valid_secs, const char *names)
 {
     FILE *file = fopen(c->ca, "r");
     X509 *ca = PEM_read_X509(file, NULL, NULL, NULL);

@@ -1,7 +1,7 @@
 /* large_blocks.h - lets malloc reuse the blocks of long strings and messages. By default, glibc returns them to
  * the kernel, and each page of the next one is a page fault. The library leaves this choice to the program that
  * embeds it.
- * Threads: the main thread. */
+ * Threads: the main thread, while others may run. */
 #ifndef CLI_LARGE_BLOCKS_H
 #define CLI_LARGE_BLOCKS_H
 
@@ -9,8 +9,14 @@
 
 #define LARGE_BLOCK_BYTES (32 << 20) /* the most that glibc accepts as M_MMAP_THRESHOLD */
 
-/* Call it after a host has started. The host's large tables then come from fresh mappings, which calloc need not
- * clear, and whose unused pages take no memory. */
+/* If the start is to be fast, call it after the host has started. The host's large tables then come from fresh
+ * mappings, which calloc need not clear, and whose unused pages take no memory.
+ *
+ * glibc's manual marks mallopt as unsafe among threads, because it may initialize malloc, and because malloc reads
+ * the settings without a lock. Neither matters here. malloc is initialized before main (sched/worker.c). Each of
+ * these two settings is one word, which `free` itself changes without a lock, in any thread, whenever it adjusts
+ * the thresholds. They only choose where a block comes from, and when free memory is returned, so a stale value
+ * costs nothing but time. */
 static inline void large_blocks_keep(void)
 {
 #ifdef __GLIBC__

@@ -90,7 +90,11 @@ static int run_command(const struct cli_command *command, int argc, char **argv)
 {
     struct invocation call = {command, argc, argv, 0};
     uv_thread_t thread;
-    if (command == &cli_run || command == &cli_up || worker_create_thread(&thread, invoke, &call))
+    if (command == &cli_run || command == &cli_up)
+        return command->main(argc, argv);
+
+    large_blocks_keep();
+    if (worker_create_thread(&thread, invoke, &call))
         return command->main(argc, argv);
     uv_thread_join(&thread);
     return call.code;

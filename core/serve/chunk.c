@@ -4,6 +4,9 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 
+/* Replies are seldom alike, so the hash of their beginning is enough to tell most of them apart. */
+#define HASHED_WITHIN_BYTES 4096u
+
 void chunk_table_init(struct chunk_table *table)
 {
     pthread_mutex_init(&table->lock, NULL);
@@ -19,15 +22,18 @@ void chunk_table_fini(struct chunk_table *table)
     pthread_mutex_destroy(&table->lock);
 }
 
-/* Returns a chunk that is not listed in `by_key` yet. */
-static struct chunk *new_chunk(struct chunk_table *table, uint64_t key, const uint8_t *bytes, size_t len)
+/* Returns a chunk that is not listed in `by_key` yet. It copies the bytes, unless they are inside `within`, which
+ * it then owns. */
+static struct chunk *new_chunk(struct chunk_table *table, uint64_t key, const uint8_t *bytes, size_t len,
+                               struct msg *within)
 {
-    struct chunk *chunk = mem_alloc(sizeof *chunk + len);
+    struct chunk *chunk = mem_alloc(sizeof *chunk + (within ? 0 : len));
     if (!chunk)
         return NULL;
 
-    *chunk = (struct chunk){.key = key, .refs = 1, .len = len};
-    memcpy(chunk->bytes, bytes, len);
+    *chunk = (struct chunk){.key = key, .refs = 1, .len = len, .bytes = bytes, .msg = within};
+    if (!within)
+        chunk->bytes = memcpy(chunk->copy, bytes, len);
     atomic_fetch_add_explicit(&table->memory, len + CHUNK_OVERHEAD, memory_order_relaxed);
     return chunk;
 }
@@ -47,25 +53,44 @@ static struct chunk *find_or_insert(struct chunk_table *table, uint64_t key, str
 }
 
 /* The bytes are hashed, copied and compared outside the lock, so a large chunk delays no other worker. */
-struct chunk *chunk_share(struct chunk_table *table, const uint8_t *bytes, size_t len)
+static struct chunk *share(struct chunk_table *table, const uint8_t *bytes, size_t len, struct msg *within)
 {
-    uint64_t key = (uint64_t)len << 32 | smap_hash_key(table->seed, (const char *)bytes, len);
-    struct chunk *listed = find_or_insert(table, key, NULL);
+    size_t hashed = within && len > HASHED_WITHIN_BYTES ? HASHED_WITHIN_BYTES : len;
+    uint64_t key = (uint64_t)len << 32 | smap_hash_key(table->seed, (const char *)bytes, hashed);
+    struct chunk *own = NULL, *listed = find_or_insert(table, key, NULL);
 
     if (!listed) {
-        struct chunk *copy = new_chunk(table, key, bytes, len);
-        listed = find_or_insert(table, key, copy);
+        own = new_chunk(table, key, bytes, len, within);
+        listed =
+            find_or_insert(table, key, own); /* another worker may have listed the same bytes meanwhile */
         if (!listed)
-            return copy;
-        if (copy) /* another worker has listed the same broadcast meanwhile */
-            chunk_unref(table, copy);
+            return own;
     }
 
-    if (listed->len == len && memcmp(listed->bytes, bytes, len) == 0)
-        return listed;
+    if (listed->len != len || memcmp(listed->bytes, bytes, len) != 0) { /* a collision */
+        chunk_unref(table, listed);
+        return own ? own : new_chunk(table, key, bytes, len, within);
+    }
 
-    chunk_unref(table, listed); /* a collision */
-    return new_chunk(table, key, bytes, len);
+    if (own) {
+        own->msg = NULL; /* the caller keeps it */
+        chunk_unref(table, own);
+    }
+    return listed;
+}
+
+struct chunk *chunk_share(struct chunk_table *table, const uint8_t *bytes, size_t len)
+{
+    return share(table, bytes, len, NULL);
+}
+
+struct chunk *chunk_share_within(struct chunk_table *table, struct msg **take, const uint8_t *bytes,
+                                 size_t len)
+{
+    struct chunk *chunk = share(table, bytes, len, *take);
+    if (chunk && chunk->msg == *take)
+        *take = NULL;
+    return chunk;
 }
 
 void chunk_unref(struct chunk_table *table, struct chunk *chunk)
@@ -80,5 +105,6 @@ void chunk_unref(struct chunk_table *table, struct chunk *chunk)
         return;
 
     atomic_fetch_sub_explicit(&table->memory, chunk->len + CHUNK_OVERHEAD, memory_order_relaxed);
+    msg_free(chunk->msg);
     mem_free(chunk);
 }

@@ -51,6 +51,9 @@ void connection_format_address(const struct sockaddr_storage *address, char out[
  * is then in the connection's mailbox, the connection runs as soon as the sender yields. Returns true if there
  * is so much that the sender should yield before it handles another message. */
 bool connection_expect_push(struct thread *t, struct proc *p, size_t len);
+/* Call on the connection's thread, just before a process sends it a reply of REPLY_TAIL_BYTES or more. The
+ * connection then writes that reply before the worker's other handlers make their own copies. */
+void connection_expect_long_reply(struct thread *t, struct proc *p);
 bool connection_is(const struct proc *p);
 
 #endif

@@ -170,8 +170,14 @@ void output_send(struct connection *c)
 
 void output_add_tail(struct connection *c, struct msg **take, const struct written *written)
 {
-    c->has_new_tail = true;
-    if (sendq_add(&c->sendq, &c->out, 0) || sendq_add_tail(&c->sendq, take, written->tail, written->tail_len))
+    uv_buf_t both[] = {{.base = (char *)c->out.data, .len = c->out.len},
+                       {.base = (char *)(uintptr_t)written->tail, .len = written->tail_len}};
+    size_t sent = sendq_is_empty(&c->sendq) ? send_now(c, both, 2) : 0;
+    size_t sent_of_tail = sent > c->out.len ? sent - c->out.len : 0;
+
+    c->has_new_tail |= sent_of_tail < written->tail_len;
+    if (sendq_add(&c->sendq, &c->out, sent - sent_of_tail) ||
+        sendq_add_tail(&c->sendq, take, written->tail, written->tail_len, sent_of_tail))
         enter_phase(c, PHASE_CUT);
 }
 

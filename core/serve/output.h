@@ -11,7 +11,8 @@
 void output_drop_waiting(struct connection *c);
 /* Empties `out`. What the socket does not accept at once goes to the end of the queue. */
 void output_send(struct connection *c);
-/* Queues `out`, and then the tail of a reply, for the next output_send. Takes the reply unless memory runs out. */
+/* Writes `out`, and then the tail of a reply. Queues what the socket does not accept at once, for the next
+ * output_send. May take the reply. */
 void output_add_tail(struct connection *c, struct msg **take, const struct written *written);
 /* Sends the messages of TLS itself, once all other output has been sent. There is no close_notify after a
  * failure, so that the client can tell that the output may be incomplete. */

@@ -6,14 +6,10 @@
 
 struct part {
     struct list in_queue;
-    enum { PART_PRIVATE, PART_SHARED, PART_TAIL } kind;
+    enum { PART_PRIVATE, PART_SHARED } kind;
     union {
         struct buf own;
         struct chunk *chunk;
-        struct {
-            struct msg *msg;
-            struct iovec bytes; /* inside `msg` */
-        } tail;
     };
 };
 
@@ -25,8 +21,8 @@ static struct part *part_of(struct list *node)
 static struct iovec bytes_of(const struct part *p)
 {
     if (p->kind == PART_SHARED)
-        return (struct iovec){p->chunk->bytes, p->chunk->len};
-    return p->kind == PART_TAIL ? p->tail.bytes : (struct iovec){p->own.data, p->own.len};
+        return (struct iovec){(void *)(uintptr_t)p->chunk->bytes, p->chunk->len};
+    return (struct iovec){p->own.data, p->own.len};
 }
 
 static size_t part_len(const struct part *p)
@@ -56,8 +52,6 @@ static void delete_part(struct sendq *q, struct part *p)
     list_remove(&p->in_queue);
     if (p->kind == PART_SHARED)
         chunk_unref(&q->options->chunks, p->chunk);
-    else if (p->kind == PART_TAIL)
-        msg_free(p->tail.msg);
     else
         buf_fini(&p->own);
     mem_free(p);
@@ -108,15 +102,18 @@ static int push_part(struct sendq *q, struct part contents)
     return OK;
 }
 
-static int add_shared(struct sendq *q, const uint8_t *bytes, size_t len)
+/* Takes the reference to the chunk, which is NULL if memory has run out. A chunk that is partly sent is stored
+ * whole, because each socket accepts a different amount of it. */
+static int add_shared(struct sendq *q, struct chunk *chunk, size_t sent)
 {
-    struct chunk *chunk = chunk_share(&q->options->chunks, bytes, len);
     if (!chunk)
         return ERR_NOMEM;
 
     int err = push_part(q, (struct part){.kind = PART_SHARED, .chunk = chunk});
     if (err)
         chunk_unref(&q->options->chunks, chunk);
+    else if (sent > 0)
+        sendq_consume(q, sent);
     return err;
 }
 
@@ -140,11 +137,10 @@ static int add_through_push(struct sendq *q, const struct buf *out, size_t *at, 
         return OK;
 
     int err = *at < push.from ? add_private(q, out->data + *at, push.from - *at) : OK;
-    err = err ? err : add_shared(q, out->data + push.from, push.to - push.from);
-
-    /* A push that is partly sent is stored whole, because each socket accepts a different amount of it. */
-    if (!err && *at > push.from)
-        sendq_consume(q, *at - push.from);
+    if (!err) {
+        struct chunk *chunk = chunk_share(&q->options->chunks, out->data + push.from, push.to - push.from);
+        err = add_shared(q, chunk, *at > push.from ? *at - push.from : 0);
+    }
     *at = push.to;
     return err;
 }
@@ -183,13 +179,12 @@ int sendq_add(struct sendq *q, struct buf *out, size_t sent)
     return err;
 }
 
-int sendq_add_tail(struct sendq *q, struct msg **take, const char *bytes, size_t len)
+int sendq_add_tail(struct sendq *q, struct msg **take, const char *bytes, size_t len, size_t sent)
 {
-    struct iovec inside = {(void *)(uintptr_t)bytes, len};
-    int err = push_part(q, (struct part){.kind = PART_TAIL, .tail = {*take, inside}});
-    if (!err)
-        *take = NULL;
-    return err;
+    ASSERT(sent == 0 || sendq_is_empty(q));
+    if (sent == len)
+        return OK;
+    return add_shared(q, chunk_share_within(&q->options->chunks, take, (const uint8_t *)bytes, len), sent);
 }
 
 /* --- sending --- */

@@ -1,13 +1,13 @@
 /* sendq.h - the send queue of a connection: the output that its socket has not accepted yet.
- * Owns:    the parts of the queue, their messages and references to chunks, and their share of serve_options.unsent.
+ * Owns:    the parts of the queue, their references to chunks, and their share of serve_options.unsent.
  * Threads: one at a time; performs no I/O.
  * Fails:   sendq_add and sendq_add_tail return ERR_NOMEM.
  *
  * A connection builds the output of a turn in one buffer, and offers that buffer to the socket. Usually the
  * socket accepts everything, and the queue stays empty. Otherwise the rest is added to the queue in parts. A
  * large push becomes a reference to a chunk (chunk.h), which other connections may share. All output between
- * two such pushes becomes one private part. A reply that ends with a long string is not copied at all: its
- * message becomes a part, the *tail*.
+ * two such pushes becomes one private part. A long string at the end of a reply, the *tail*, becomes a chunk
+ * too, and stays in its message.
  *
  * A part is at first waiting. It is then either consumed by a write that succeeds at once, or pinned for an
  * asynchronous write. A pinned part is neither moved nor freed until sendq_release_pinned. */
@@ -55,8 +55,9 @@ void sendq_mark_push(struct sendq *q, size_t from, size_t to);
 /* Adds the output after its first `sent` bytes, which must be 0 unless the queue is empty. Always frees the
  * buffer and forgets its marks. After a failure, the end of the output is missing from the queue. */
 int sendq_add(struct sendq *q, struct buf *out, size_t sent);
-/* Adds `len` bytes that are inside the message, and takes the message unless it fails. */
-int sendq_add_tail(struct sendq *q, struct msg **take, const char *bytes, size_t len);
+/* Adds `len` bytes that are inside the message, except for the first `sent`, which must be 0 unless the queue is
+ * empty. May take the message, even if it fails. */
+int sendq_add_tail(struct sendq *q, struct msg **take, const char *bytes, size_t len, size_t sent);
 
 /* Stores the waiting bytes in `out`, which must have room for `waiting_count` elements. */
 void sendq_list_waiting(const struct sendq *q, struct iovec *out);

@@ -833,6 +833,22 @@ it("pipelined responses keep their order and their bytes, whether their bodies a
   stop(server)
 end)
 
+it("slow clients share a long response, also after the first of them has left", function()
+  local server, port = start { max_unsent_total_bytes = 25e6 }
+  local slow, before = {}, large_responses
+  for i = 1, 4 do
+    slow[i] = client.connect(port, 65536):pause():send(GET:format "/bytes/10000000") -- more than the kernel buffers
+    wait_until(function() return large_responses == before + i end)
+  end
+
+  slow[1]:close()
+  wait_until(function() return http_server.stats(server).connections < 4 end)
+  local status, _, body = receive(slow[4]:resume())
+  equal({ status, body == ("x"):rep(1e7) }, { 200, true })
+  equal(http_server.stats(server).connections, 3)
+  stop(server)
+end)
+
 describe("dozor.http.files", function()
   local big = ("0123456789abcdef"):rep(600000)
   local latest -- the process of the latest connection

@@ -40,7 +40,7 @@ static void colliding_bytes_get_their_own_chunk(void **state)
 
     /* The listed chunk now has the key of "hello", but other bytes. */
     struct chunk *listed = share(&table, "hello");
-    listed->bytes[0] = 'j';
+    listed->copy[0] = 'j';
 
     struct chunk *colliding = share(&table, "hello");
     assert_memory_equal(colliding->bytes, "hello", 5);

@@ -195,23 +195,86 @@ static void a_tail_is_sent_from_its_message_and_counts_until_it_is_released(void
 
     fault_alloc_reset();
     fault_alloc_fail_at(1);
-    assert_int_equal(sendq_add_tail(&q, &m, tail, 3), ERR_NOMEM);
+    assert_int_equal(sendq_add_tail(&q, &m, tail, 3, 0), ERR_NOMEM);
     fault_alloc_reset();
-    assert_int_equal(sendq_add_tail(&q, &m, tail, 3), OK);
+    assert_int_equal(sendq_add_tail(&q, &m, tail, 3, 0), OK);
     assert_null(m);
 
     add_push(&q, 5, 2, 0);
     assert_waiting(&q, (const uint8_t *)"\0\1\2\3\4\5\6");
-    assert_int_equal(total(o), 7 + 3 * SENDQ_PART_OVERHEAD);
+    assert_int_equal(total(o), 7 + 3 * SENDQ_PART_OVERHEAD + CHUNK_OVERHEAD);
 
     sendq_consume(&q, 3);
     sendq_list_waiting(&q, parts);
     assert_ptr_equal(parts[0].iov_base, tail + 1);
     sendq_pin(&q);
-    assert_int_equal(total(o), 5 + 2 * SENDQ_PART_OVERHEAD);
+    assert_int_equal(total(o), 5 + 2 * SENDQ_PART_OVERHEAD + CHUNK_OVERHEAD);
 
     sendq_fini(&q);
     finish(o);
+}
+
+/* Adds the bytes as a tail, and returns whether the queue has taken their message. */
+static bool add_tail(struct sendq *q, const uint8_t *bytes, size_t len, size_t sent)
+{
+    struct msg *m = msg_new_copy(MSG_REPLY, bytes, len);
+    assert_int_equal(sendq_add_tail(q, &m, (const char *)m->data, len, sent), OK);
+
+    bool is_taken = !m;
+    msg_free(m);
+    return is_taken;
+}
+
+static void equal_tails_are_stored_once_and_outlive_the_first_queue(void **state)
+{
+    (void)state;
+    struct serve_options *o = test_options_new(&usual_options);
+    uint8_t text[4 * LARGE] = {1, 2, 3}, other[sizeof text] = {1, 2, 3};
+    other[sizeof other / 2] = 1;
+    struct sendq q[3];
+    for (int i = 0; i < 3; i++)
+        sendq_init(&q[i], o);
+
+    assert_false(add_tail(&q[0], text, sizeof text, sizeof text));
+    assert_int_equal(total(o), 0);
+
+    assert_true(add_tail(&q[0], text, sizeof text, 1));
+    assert_false(add_tail(&q[1], text, sizeof text, 2));
+    assert_int_equal(total(o), sizeof text + CHUNK_OVERHEAD + 2 * SENDQ_PART_OVERHEAD);
+    assert_true(add_tail(&q[2], other, sizeof other, 0));
+
+    assert_waiting(&q[0], text + 1);
+    sendq_fini(&q[0]);
+    assert_int_equal(q[1].waiting_bytes, sizeof text - 2);
+    assert_waiting(&q[1], text + 2);
+    assert_waiting(&q[2], other);
+
+    sendq_fini(&q[1]);
+    sendq_fini(&q[2]);
+    finish(o);
+}
+
+static void a_failed_allocation_of_a_tail_leaks_nothing(void **state)
+{
+    (void)state;
+    bool has_failed = true;
+    for (unsigned n = 1; has_failed; n++) {
+        struct serve_options *o = test_options_new(&usual_options);
+        struct msg *m = msg_new_copy(MSG_REPLY, (const uint8_t *)"abc", 3);
+        struct sendq q;
+        sendq_init(&q, o);
+
+        fault_alloc_reset();
+        fault_alloc_fail_at(n);
+        int err = sendq_add_tail(&q, &m, (const char *)m->data, 3, 1);
+        has_failed = fault_alloc_failed();
+        fault_alloc_reset();
+        assert_int_equal(q.waiting_bytes, err ? 0 : 2);
+
+        msg_free(m);
+        sendq_fini(&q);
+        finish(o);
+    }
 }
 
 static void a_failed_allocation_leaves_no_gap_and_no_leak(void **state)
@@ -249,6 +312,8 @@ int main(void)
         cmocka_unit_test(small_output_joins_the_last_part_unless_that_is_pinned),
         cmocka_unit_test(long_queues_exceed_their_share_while_a_short_one_has_room),
         cmocka_unit_test(a_tail_is_sent_from_its_message_and_counts_until_it_is_released),
+        cmocka_unit_test(equal_tails_are_stored_once_and_outlive_the_first_queue),
+        cmocka_unit_test(a_failed_allocation_of_a_tail_leaks_nothing),
         cmocka_unit_test(a_failed_allocation_leaves_no_gap_and_no_leak),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

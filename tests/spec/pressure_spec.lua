@@ -27,6 +27,18 @@ local function finish(pid)
   return count
 end
 
+it("a receiver on the sender's worker runs once 1 MiB is waiting for it, and not before", function()
+  local handled, text = 0, ("x"):rep(100000)
+  dozor.behaviors.register("spec_sink", { init = function() return {} end, handle_cast = function() handled = handled + 1 end })
+  local pid = dozor.spawn "spec_sink"
+
+  flood(pid, 10, text)
+  equal(handled, 0)
+  flood(pid, 1, text)
+  truthy(handled > 0)
+  dozor.stop(pid)
+end)
+
 describe("a slow receiver loses nothing", function()
   for _, start in ipairs { "start", "start_shared" } do
     it("by pid, name or address, under supervisor." .. start, function()

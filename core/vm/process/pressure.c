@@ -140,9 +140,17 @@ static bool needs_more_than_a_yield(const struct vm *vm, const struct slot *rece
     return receiver->proc && receiver->proc->wait && !pressure_has_deadline(vm->running->proc);
 }
 
+static bool is_ready_here(const struct vm *vm, const struct slot *receiver)
+{
+    const struct proc *p = is_here(vm, receiver) ? receiver->proc : NULL;
+    return p && p->kind == vm->current->kind && p->state == PROC_READY;
+}
+
 int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver)
 {
     struct co *co = vm->running;
+    if (co->sent < VM_SENDS && !pressure_is_behind(receiver) && !is_ready_here(vm, receiver))
+        return 0;
     if (needs_more_than_a_yield(vm, receiver) && lua_isyieldable(L) && begin_local(vm, receiver))
         return wait_park(L);
 

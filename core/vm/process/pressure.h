@@ -10,21 +10,31 @@
 
 #include "vm/state/state.h"
 
+/* A sender yields to a ready process of its own worker that has more than this in its mailbox. A longer backlog
+ * would leave the processor's cache, and malloc would return its pages to the kernel after each burst. */
+#define PRESSURE_CACHED_BYTES (1u << 20)
+
 /* The rest of pressure_after_send. */
 int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver);
+
+/* True if the mailbox is long, or has more than `bytes`. */
+static inline bool pressure_exceeds(const struct slot *receiver, uint64_t bytes)
+{
+    uint64_t load = table_load(receiver);
+    return load / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES || (load & LOAD_BYTES) > bytes;
+}
 
 /* True if a sender should let this process run. */
 static inline bool pressure_is_behind(const struct slot *receiver)
 {
-    uint64_t load = table_load(receiver);
-    return load / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES || (load & LOAD_BYTES) > MAILBOX_LONG_BYTES;
+    return pressure_exceeds(receiver, MAILBOX_LONG_BYTES);
 }
 
 /* Call after a send or a cast to a process of this node. The calling C function must return the result to Lua. */
 static inline int pressure_after_send(lua_State *L, struct vm *vm, struct slot *receiver)
 {
     struct co *co = vm->running;
-    if (!co || (++co->sent < VM_SENDS && !pressure_is_behind(receiver)))
+    if (!co || (++co->sent < VM_SENDS && !pressure_exceeds(receiver, PRESSURE_CACHED_BYTES)))
         return 0;
     return pressure_give_way(L, vm, receiver);
 }

@@ -5,6 +5,8 @@
 #include "vm/state/lib.h"
 #include "vm/process/wait.h"
 
+#define CORE_FIELDS 512 /* room for all fields of dozor.core, so that the table need not grow */
+
 static void set_token(lua_State *L, const char *name, void *token)
 {
     lua_pushlightuserdata(L, token);
@@ -22,13 +24,12 @@ void vm_open_core(lua_State *L)
         lib_profile,    lib_schema,
     };
 
-    lua_newtable(L);
+    lua_createtable(L, 0, CORE_FIELDS);
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++)
-        luaL_register(L, NULL, lists[i]);
-    luaL_register(L, NULL, lib_error_hostless);
-    interrupt_wrap(L);
+        interrupt_wrap(L, lists[i]);
+    interrupt_wrap(L, lib_error_hostless);
 
-    /* These functions enter the core's section themselves, so they are added after the wrapping. */
+    /* These functions enter the core's section themselves, so they need no wrapper. */
     luaL_register(L, NULL, lib_message_inside);
     luaL_register(L, NULL, lib_wait_inside);
     lib_record_open(L);

@@ -2,6 +2,8 @@
 
 #include <lj_gc.h>
 #include <lj_obj.h>
+#include <lj_str.h>
+#include <lj_tab.h>
 #include <luajit.h>
 #include <lualib.h>
 #include <string.h>
@@ -36,6 +38,8 @@
 /* A busy worker also waits, briefly and often. Collecting in those gaps would take four times as many cycles
  * as LuaJIT's own pace, and on a busy machine other threads need that CPU time. */
 #define IDLE_AFTER_NS 200000000u
+
+#define BOOT_STRINGS 2048u /* a power of two above the number of strings in a new state */
 
 #define NEAR_LIMIT_PERCENT 80u /* as in the check heap_near_limit (lua/dozor/health/node.lua) */
 /* The pause between two measurements grows with the heap, so that they take a few percent of the time. */
@@ -303,14 +307,12 @@ static void seed(lua_State *L, struct vm *vm)
 /* Grows the registry's array part, because a reference in the hash part is three times slower to read. */
 static void reserve_references(lua_State *L)
 {
-    int references[VM_REFERENCES];
-    for (int i = 0; i < VM_REFERENCES; i++) {
-        lua_pushboolean(L, true);
-        references[i] = luaL_ref(L, LUA_REGISTRYINDEX);
-    }
+    int used = (int)lua_objlen(L, LUA_REGISTRYINDEX);
+    lj_tab_reasize(L, tabV(registry(L)), (uint32_t)used + VM_REFERENCES);
 
-    for (int i = VM_REFERENCES; i-- > 0;)
-        luaL_unref(L, LUA_REGISTRYINDEX, references[i]);
+    /* As free references, the new slots are not empty, so the array does not shrink again. */
+    for (int reference = used + VM_REFERENCES; reference > used; reference--)
+        luaL_unref(L, LUA_REGISTRYINDEX, reference);
 }
 
 /* Strings are interned, so "infinity" can be recognised by its address as long as it is never collected. */
@@ -334,12 +336,12 @@ static int setup(lua_State *L)
     struct vm *vm = lua_touserdata(L, 1);
     lua_gc(L, LUA_GCSTOP, 0); /* setup creates almost no garbage */
     make_own_pid(L, vm);      /* first, because running any finaliser writes to it */
+    lj_str_resize(L, BOOT_STRINGS - 1);
     luaL_openlibs(L);
 
-    /* The JIT compiler's decisions are not deterministic, and compiled code calls no line hook. */
-    if (vm->shared->simulation || vm->shared->coverage)
-        luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
-    if (!vm_check_compiler(L) && vm->generation == 1)
+    luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF); /* setup runs too briefly to repay it */
+    bool may_compile = vm_check_compiler(L);
+    if (!may_compile && vm->generation == 1)
         log_warn(vm->shared->rt->log,
                  "this system does not allow JIT compilation; falling back to the slower Lua interpreter",
                  NULL);
@@ -370,6 +372,10 @@ static int setup(lua_State *L)
 
     boot(L, vm);
     release_init(L, vm);
+
+    /* The JIT compiler's decisions are not deterministic, and compiled code calls no line hook. */
+    if (may_compile && !vm->shared->simulation && !vm->shared->coverage)
+        luaJIT_setmode(L, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_ON);
     lua_gc(L, LUA_GCRESTART, -1); /* -1: wait for the usual pause before the first collection */
     return 0;
 }

@@ -154,8 +154,8 @@ void __wrap_vm_open_core(lua_State *L)
         {"arm", arm},           {"victim", victim}, {"remove_stack_reserve", remove_stack_reserve},
         {"internal", internal}, {"fail", fail},     {NULL, NULL},
     };
-    luaL_register(L, "inject", functions);
-    interrupt_wrap(L);
+    luaL_register(L, "inject", (const luaL_Reg[]){{NULL, NULL}});
+    interrupt_wrap(L, functions);
     lua_pop(L, 1);
     __real_vm_open_core(L);
 }

@@ -21,6 +21,7 @@
 #ifndef VM_HOOKS_INTERRUPT_H
 #define VM_HOOKS_INTERRUPT_H
 
+#include <lauxlib.h>
 #include <lua.h>
 #include <stdbool.h>
 
@@ -46,9 +47,8 @@ void interrupt_disarm(struct vm *vm);
 /* Unwinds the stack of the running process, which must be exiting. */
 int interrupt_unwind(lua_State *L);
 
-/* Wraps every function in the table on top of the stack so that each function runs inside the core's
- * section. */
-void interrupt_wrap(lua_State *L);
+/* Adds the functions to the table on top of the stack, wrapped so that they run inside the core's section. */
+void interrupt_wrap(lua_State *L, const luaL_Reg *functions);
 
 /* Like lua_resume and lua_pcall, but the thread leaves the core's section (sched/section.h) while the Lua
  * code runs. */

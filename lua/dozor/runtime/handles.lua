@@ -240,9 +240,9 @@ local function wrap(name, fn)
     end
   end
 
-  local verb = name:gsub("^.*_", "")
+  local verb = name:match "^.*_(.*)" or name
   if TAKES_DATA[verb] then fn = guard_empty_data(name, fn) end
-  local operation = name:gsub("^tcp_", ""):gsub("^pipe_", "")
+  local operation = name:match "^tcp_(.*)" or name:match "^pipe_(.*)" or name
   if IS_GUARDED[operation] then fn = guard_stream_state(operation, fn) end
   if NEEDS_OPEN[verb] then fn = guard_closed(verb, fn) end
 
@@ -264,6 +264,8 @@ local function wrap_all(functions, into)
   end
   return into
 end
+jit.off(wrap_all) -- compiling it would take longer than running it
+jit.off(wrap) -- but not the functions that it creates
 
 local function refuse(name)
   local text = "uv.%s: remove this call; dozor runs the event loop. "

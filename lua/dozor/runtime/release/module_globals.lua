@@ -67,6 +67,7 @@ function M.record(globals, key)
     watch.seen = seen
   end
 end
+jit.off(M.record) -- each type of value would need a trace of its own, which costs more than it saves
 
 --- Stops tracking the fields that a module has set, so that reloads leave them unchanged. Call it for a
 --- module that stays loaded through reloads.

@@ -195,23 +195,27 @@ local function is_plain_restart(change)
 end
 
 --- Turns "rooms/r1/world" into "rooms/*/world".
-local function pattern_of(path) return (path:gsub("/[^/]+(/[^/]+)$", "/*%1")) end
+local function pattern_of(path)
+  local above, id = path:match "^(.*/)[^/]+(/[^/]+)$"
+  return above and above .. "*" .. id or path
+end
 
 --- Groups the changes into the lines of the printed plan. The children of one supervisor that restart for the
 --- same reason share a line. If many subtrees have a child with the same id, as in "rooms/*/world", those
 --- children share a line too. A child that restarts only because a sibling has changed is listed on that
 --- sibling's line.
 local function group(changes)
-  local subtrees = {}
+  local patterns, subtrees = {}, {}
   for _, change in ipairs(changes) do
-    subtrees[pattern_of(change.path)] = (subtrees[pattern_of(change.path)] or 0) + 1
+    local pattern = pattern_of(change.path)
+    patterns[change], subtrees[pattern] = pattern, (subtrees[pattern] or 0) + 1
   end
 
   local lines, by_path, by_reason, siblings = {}, {}, {}, {}
 
   local function add(change)
     local all = (change.path:match "^.*/" or "") .. "*"
-    if subtrees[pattern_of(change.path)] > MAX_SIBLINGS then all = pattern_of(change.path) end
+    if subtrees[patterns[change]] > MAX_SIBLINGS then all = patterns[change] end
     local reason = is_plain_restart(change) and all .. table.concat(causes_of(change))
     local line = by_reason[reason] or { change = change, count = 0, all = all, siblings = {} }
     if line.count == 0 then lines[#lines + 1] = line end

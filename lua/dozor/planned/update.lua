@@ -274,11 +274,6 @@ local function make_visits(run, target, visits, options)
   local function take(visit, step)
     if run.failure and not options.undo then return false end
 
-    -- After a missed save, skip the visits that would stop a running child. The children that are already
-    -- stopped must still be started.
-    local would_stop = visit.may_wait or visit.is_nested
-    if would_stop and not options.undo and missed_saves.first(run.saves) then return false end
-
     local started = try_on(run, target, step or target.visit, visit)
     if started and visit.is_nested then
       started = update_nested(run, started, visit, options)
@@ -289,6 +284,8 @@ local function make_visits(run, target, visits, options)
     return started
   end
 
+  local function may_stop() return options.undo or not (run.failure or missed_saves.first(run.saves)) end
+
   local function watch()
     if not options.undo then watch_first_children(run, target) end
   end
@@ -296,7 +293,7 @@ local function make_visits(run, target, visits, options)
   -- Waves may overlap only in a share. A supervisor process needs the gap between two waves, because it
   -- serves its other requests only then.
   local is_share = target.start_added ~= nil
-  waves.run(visits, take, watch, is_share)
+  waves.run(visits, take, may_stop, watch, is_share)
   if is_share then take({ kind = "+" }, target.start_added) end
   return has_started
 end
@@ -387,11 +384,12 @@ local function direct_command(target, command)
   local visits, has_failed = target.open(command), false
   local saves = unless_gone(watch_saves, target.supervisor)
 
-  local function take(visit)
+  local function may_stop()
     local is_known, is_alive = pcall(process.alive, command.caller)
-    local is_wanted = is_known and is_alive and not has_failed
-    if visit.may_wait and (not is_wanted or missed_saves.first(saves)) then return false end
+    return is_known and is_alive and not has_failed and not missed_saves.first(saves)
+  end
 
+  local function take(visit)
     local ok, result = pcall(target.visit, visit) ---@type boolean, any
     if not ok then
       visit.error, has_failed = result, true
@@ -409,7 +407,7 @@ local function direct_command(target, command)
       visit.kind = visit.id -- a kind for each child, so that they restart one at a time
     end
   end
-  waves.run(visits, take, function() end)
+  waves.run(visits, take, may_stop, function() end)
   unless_gone(target.close)
   return visits
 end

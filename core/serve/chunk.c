@@ -52,42 +52,42 @@ static struct chunk *find_or_insert(struct chunk_table *table, uint64_t key, str
     return listed;
 }
 
-/* The bytes are hashed, copied and compared outside the lock, so a large chunk delays no other worker. */
-static struct chunk *share(struct chunk_table *table, const uint8_t *bytes, size_t len, struct msg *within)
+/* Looks for the chunk by the hash of its first `hashed` bytes. The bytes are hashed, copied and compared outside
+ * the lock, so a large chunk delays no other worker. */
+static struct chunk *share(struct chunk_table *table, const uint8_t *bytes, size_t len, size_t hashed,
+                           struct msg *within)
 {
-    size_t hashed = within && len > HASHED_WITHIN_BYTES ? HASHED_WITHIN_BYTES : len;
     uint64_t key = (uint64_t)len << 32 | smap_hash_key(table->seed, (const char *)bytes, hashed);
-    struct chunk *own = NULL, *listed = find_or_insert(table, key, NULL);
+    struct chunk *listed = find_or_insert(table, key, NULL);
 
     if (!listed) {
-        own = new_chunk(table, key, bytes, len, within);
-        listed =
-            find_or_insert(table, key, own); /* another worker may have listed the same bytes meanwhile */
+        struct chunk *own = new_chunk(table, key, bytes, len, within);
+        listed = find_or_insert(table, key, own);
         if (!listed)
             return own;
+        if (own) { /* another worker has listed a chunk meanwhile, so the caller keeps its message */
+            own->msg = NULL;
+            chunk_unref(table, own);
+        }
     }
 
-    if (listed->len != len || memcmp(listed->bytes, bytes, len) != 0) { /* a collision */
-        chunk_unref(table, listed);
-        return own ? own : new_chunk(table, key, bytes, len, within);
-    }
+    if (listed->len == len && memcmp(listed->bytes, bytes, len) == 0)
+        return listed;
 
-    if (own) {
-        own->msg = NULL; /* the caller keeps it */
-        chunk_unref(table, own);
-    }
-    return listed;
+    chunk_unref(table, listed); /* a collision */
+    return hashed < len ? share(table, bytes, len, len, within) : new_chunk(table, key, bytes, len, within);
 }
 
 struct chunk *chunk_share(struct chunk_table *table, const uint8_t *bytes, size_t len)
 {
-    return share(table, bytes, len, NULL);
+    return share(table, bytes, len, len, NULL);
 }
 
 struct chunk *chunk_share_within(struct chunk_table *table, struct msg **take, const uint8_t *bytes,
                                  size_t len)
 {
-    struct chunk *chunk = share(table, bytes, len, *take);
+    size_t hashed = len < HASHED_WITHIN_BYTES ? len : HASHED_WITHIN_BYTES;
+    struct chunk *chunk = share(table, bytes, len, hashed, *take);
     if (chunk && chunk->msg == *take)
         *take = NULL;
     return chunk;

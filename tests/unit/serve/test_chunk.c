@@ -53,6 +53,37 @@ static void colliding_bytes_get_their_own_chunk(void **state)
     assert_int_equal(fault_alloc_live(), 0);
 }
 
+/* Shares a message of 64 KiB that is zero up to its last byte. */
+static struct chunk *share_ending(struct chunk_table *table, uint8_t last)
+{
+    static uint8_t bytes[1 << 16];
+    bytes[sizeof bytes - 1] = last;
+
+    struct msg *m = msg_new_copy(MSG_REPLY, bytes, sizeof bytes);
+    struct chunk *chunk = chunk_share_within(table, &m, m->data, m->len);
+    msg_free(m);
+    return chunk;
+}
+
+static void replies_with_one_beginning_are_each_stored_once(void **state)
+{
+    (void)state;
+    struct chunk_table table;
+    struct chunk *chunks[6];
+    chunk_table_init(&table);
+
+    for (uint8_t i = 0; i < 6; i++)
+        chunks[i] = share_ending(&table, i % 3);
+    assert_int_equal(table.memory, 3 * ((1 << 16) + CHUNK_OVERHEAD));
+
+    for (uint8_t i = 0; i < 6; i++) {
+        assert_int_equal(chunks[i]->bytes[chunks[i]->len - 1], i % 3);
+        chunk_unref(&table, chunks[i]);
+    }
+    chunk_table_fini(&table);
+    assert_int_equal(fault_alloc_live(), 0);
+}
+
 #define THREADS 4
 #define ROUNDS  20000
 
@@ -94,6 +125,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(equal_bytes_are_stored_and_counted_once),
         cmocka_unit_test(colliding_bytes_get_their_own_chunk),
+        cmocka_unit_test(replies_with_one_beginning_are_each_stored_once),
         cmocka_unit_test(threads_share_and_release_the_same_chunks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -39,6 +39,13 @@ it("a receiver on the sender's worker runs once 1 MiB is waiting for it, and not
   dozor.stop(pid)
 end)
 
+it("a single long message does not make its sender yield", function()
+  local pid = dozor.spawn(function() dozor.receive() end)
+  dozor.send(pid, ("x"):rep(2 ^ 21))
+  local ref = dozor.monitor(pid)
+  equal(expect_message(function(msg) return msg.ref == ref end).reason, "normal")
+end)
+
 describe("a slow receiver loses nothing", function()
   for _, start in ipairs { "start", "start_shared" } do
     it("by pid, name or address, under supervisor." .. start, function()

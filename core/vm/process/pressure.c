@@ -140,16 +140,18 @@ static bool needs_more_than_a_yield(const struct vm *vm, const struct slot *rece
     return receiver->proc && receiver->proc->wait && !pressure_has_deadline(vm->running->proc);
 }
 
-static bool is_ready_here(const struct vm *vm, const struct slot *receiver)
+/* A single message is no backlog, however long it is. Its sender may be about to monitor the receiver. */
+static bool has_backlog_here(const struct vm *vm, const struct slot *receiver)
 {
     const struct proc *p = is_here(vm, receiver) ? receiver->proc : NULL;
-    return p && p->kind == vm->current->kind && p->state == PROC_READY;
+    bool is_ready = p && p->kind == vm->current->kind && p->state == PROC_READY;
+    return is_ready && table_load(receiver) / LOAD_MESSAGE > 1;
 }
 
 int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver)
 {
     struct co *co = vm->running;
-    if (co->sent < VM_SENDS && !pressure_is_behind(receiver) && !is_ready_here(vm, receiver))
+    if (co->sent < VM_SENDS && !pressure_is_behind(receiver) && !has_backlog_here(vm, receiver))
         return 0;
     if (needs_more_than_a_yield(vm, receiver) && lua_isyieldable(L) && begin_local(vm, receiver))
         return wait_park(L);

@@ -224,7 +224,10 @@ dz_swarm_mutant(needless_start "a forgotten state comes back" none forget)
 dz_swarm_mutant(repeated_start "a start runs init twice" none short_job)
 dz_swarm_mutant(unsaved_stop "a stopped supervisor comes back" freeze,partition stopped_supervisor)
 dz_swarm_mutant(checkpoint_after_enqueue "a committed turn is lost|out of order: arenas" none checkpoints)
-dz_swarm_mutant(checkpoint_in_turn "a checkpoint has a state that never was" cut checkpoints)
+# Only about one random schedule in a hundred ends a process gracefully within a turn.
+dz_sim_test(failover_mutant_checkpoint_in_turn ENVIRONMENT MISTAKE=checkpoint_in_turn
+  PASS_REGULAR_EXPRESSION "FAIL a stop never saves half a turn"
+  COMMAND dozor-mutant-17 test ${PROJECT_SOURCE_DIR}/tests/durable/tests/checkpoint_test.lua)
 dz_failover_mutant(progress_no_pause "healthy work is served in time" none ${progress})
 dz_failover_mutant(progress_retries_first "healthy work is served in time" none ${progress})
 

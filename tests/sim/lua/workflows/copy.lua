@@ -54,7 +54,9 @@ function M.switch_to_copy()
     refuse_leases()
     files.store = "" -- no node would finish the copied work, which the final checks would report
   end
-  test.expect_crash "the step 'poll' of the workflow" -- no client cancels it in the copy
+
+  -- The copy has no client to cancel a poll or to resume a paused workflow. workflows.lua checks that the real ones end.
+  test.expect_crash "is still failing at the end"
 end
 
 --- Prepares a node on the real store. Only a fault may cost it its lease.

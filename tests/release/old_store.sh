@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # old_store.sh OLD NEW - the program OLD fills a store, and the program NEW must find everything in it, without an upgrade step.
-# OLD may be any release from 1.0.0 on. ONLY selects cases by a part of their names. Needs sqlite3. The cases with PostgreSQL
+# OLD may be any stable release. ONLY selects cases by a part of their names. Needs sqlite3. The cases with PostgreSQL
 # are skipped unless tests/support/with_postgres.sh runs this script.
 here="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 old="$(realpath "$1")" new="$(realpath "$2")"

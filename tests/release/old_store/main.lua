@@ -1,5 +1,5 @@
 --- main.lua - runs each subject's `fill` or `check`, as the variable PHASE says. See ../old_store.sh.
---- Version 1.0.0 runs this folder too, so its files may use only what that version has.
+--- The first stable release runs this folder too, so its files may use only what that version has.
 local dozor = require "dozor"
 local supervisors = require "supervisors"
 local work = require "work"

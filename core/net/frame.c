@@ -1,5 +1,6 @@
 /* The length and type are checked on arrival, so an oversized frame is rejected before it is buffered. */
 #include "net/frame.h"
+#include <endian.h>
 #include "base/assert.h"
 #include "base/err.h"
 #include "net/wire.h"
@@ -26,8 +27,8 @@ static const struct shape *shape_of(unsigned type)
 
 static void put(uint8_t **at, uint64_t v, unsigned size)
 {
-    for (unsigned i = 0; i < size; i++)
-        (*at)[i] = (uint8_t)(v >> (8 * (size - 1 - i)));
+    v = htobe64(v << (64 - 8 * size));
+    memcpy(*at, &v, size);
     *at += size;
 }
 
@@ -68,16 +69,15 @@ int frame_encode(struct buf *out, const struct frame *frame)
     if (err)
         return err;
 
-    uint8_t head[FRAME_MAX_HEAD], *at = head;
+    uint8_t *head = out->data + out->len, *at = head;
     put(&at, body, 4);
     put(&at, frame->type, 1);
     put_fixed(&at, frame);
     ASSERT((size_t)(at - head) == FRAME_PREFIX + 1u + shape->fixed);
 
-    err = buf_append(out, head, (size_t)(at - head));
-    if (!err && frame->len)
-        err = buf_append(out, frame->data, frame->len);
-    ASSERT(!err); /* the space was reserved above */
+    if (frame->len)
+        memcpy(at, frame->data, frame->len);
+    out->len += FRAME_PREFIX + body;
     return 0;
 }
 

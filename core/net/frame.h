@@ -23,7 +23,6 @@
 
 #define FRAME_MAX_PAYLOAD 65536u /* maximum payload size of a DATA or URGENT frame */
 #define FRAME_PREFIX      4u     /* size of the length prefix */
-#define FRAME_MAX_HEAD    64u    /* upper bound on the size of any frame header, including the prefix */
 #define FRAME_MAX_HELLO   (NET_MAX_ATTRIBUTES + NET_MAX_KNOWN_PEERS + 1024u)
 #define FRAME_LANES       16u
 

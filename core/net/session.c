@@ -97,6 +97,9 @@ static void release_first(struct session *s)
 {
     struct session_message *m = sent_at(s, s->first_sent)->message;
     s->first_sent++;
+    /* Another core has written these messages, and an acknowledgement releases hundreds of them. */
+    __builtin_prefetch(s->sent[(s->first_sent + 8) & (s->sent_cap - 1)].message, 1);
+
     ASSERT(m->frames > 0);
     if (--m->frames == 0 && m->cut == m->len) {
         ASSERT(s->pending >= cost(m));

@@ -5,9 +5,11 @@
 #ifndef NET_WIRE_H
 #define NET_WIRE_H
 
+#include <endian.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 struct wire {
     const uint8_t *at;
@@ -31,9 +33,9 @@ static inline uint64_t wire_uint(struct wire *w, size_t size)
 {
     const uint8_t *p = wire_bytes(w, size);
     uint64_t v = 0;
-    for (size_t i = 0; p && i < size; i++)
-        v = v << 8 | p[i];
-    return v;
+    if (p)
+        memcpy(&v, p, size);
+    return be64toh(v) >> (64 - 8 * size);
 }
 
 static inline uint8_t wire_u8(struct wire *w)

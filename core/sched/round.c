@@ -131,6 +131,13 @@ static void flush(struct worker *w)
         ports->flush(ports->remote, &w->thread);
 }
 
+static void end_burst(struct worker *w)
+{
+    if (w->burst.length > 1)
+        worker_wake(sched_worker(w->sched, w->burst.thread));
+    w->burst.length = 0;
+}
+
 /* Makes the watchdog's timer fire now if another thread has requested an immediate check. */
 static void hurry_watchdog(struct worker *system, uint64_t now)
 {
@@ -178,6 +185,7 @@ bool sched_step(struct worker *w)
 
     look_at_loop(w);
     flush(w);
+    end_burst(w);
     return any;
 }
 
@@ -198,7 +206,8 @@ void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread
 bool worker_has_work(struct worker *w)
 {
     return !mpsc_empty(&w->inbox->queue) || atomic_load_explicit(&w->stopping, memory_order_seq_cst) ||
-           !list_empty(&w->thread.runq) || w->thread.unflushed || section_is_closed(&w->section) ||
+           !list_empty(&w->thread.runq) || w->thread.unflushed || w->burst.length > 1 ||
+           section_is_closed(&w->section) ||
            (worker_is_system(w) && atomic_load_explicit(&w->sched->watchdog.called, memory_order_seq_cst));
 }
 
@@ -215,4 +224,13 @@ void worker_wake(struct worker *w)
     atomic_store_explicit(&w->waker_cpu, sched_getcpu(), memory_order_relaxed);
     atomic_store_explicit(&w->woken_ns, env_now_ns(w->sched->rt->env), memory_order_relaxed);
     wakeup_send(&w->wake);
+}
+
+bool burst_delays_wakeup(struct worker *system, uint32_t thread)
+{
+    if (system->burst.thread != thread)
+        end_burst(system);
+
+    system->burst.thread = thread;
+    return system->burst.length++ % BURST_WAKEUP != 0;
 }

@@ -18,11 +18,15 @@
 
 /* --- ports --- */
 
-/* Returns false if the sending worker will run the system thread's round itself (standin.h). */
-static bool must_wake(struct thread *from, uint32_t thread, struct worker *w)
+/* Returns false if the wakeup follows later, or if the sending worker will run the system thread's round itself
+ * (standin.h). */
+static bool must_wake(struct thread *from, uint32_t thread, struct worker *w, bool is_one_way)
 {
-    if (from->index == THREAD_SYSTEM && thread != THREAD_SYSTEM)
+    if (from->index == THREAD_SYSTEM && thread != THREAD_SYSTEM) {
         standin_note_fed(w);
+        return !is_one_way || !burst_delays_wakeup(worker_of_thread(from), thread);
+    }
+
     bool by_worker = from->index != THREAD_SYSTEM && from->index < THREADS_MAX;
     return thread != THREAD_SYSTEM || !by_worker || !standin_leave(from);
 }
@@ -33,11 +37,12 @@ static void post(void *ctx, struct thread *from, uint32_t thread, struct msg *ms
     struct sched *s = from->rt->ports.sched;
     struct pid target = msg->to;
     bool kill = msg->kind == MSG_KILL;
+    bool is_one_way = msg->kind == MSG_SEND || msg->kind == MSG_CAST;
     mpsc_push(&sched_worker(s, thread)->inbox->queue, &msg->node); /* seq_cst, as worker_wake requires */
 
     /* The worker is looked up again, because it may have been replaced. A replacement that starts after this
      * point finds the message without being woken. */
-    if (must_wake(from, thread, sched_worker(s, thread)))
+    if (must_wake(from, thread, sched_worker(s, thread), is_one_way))
         worker_wake(sched_worker(s, thread));
 
     if (kill)

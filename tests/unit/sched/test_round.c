@@ -254,6 +254,53 @@ static void remaining_processes_can_be_iterated_after_stop(void **state)
     world_fini(&world);
 }
 
+/* Marks the worker as asleep, and returns whether it has been woken since the last call. */
+static bool was_woken(struct worker *w)
+{
+    return atomic_exchange(&w->asleep, 1) == 0;
+}
+
+static void burst_of_casts_wakes_its_worker_at_the_start_at_intervals_and_at_the_end(void **state)
+{
+    (void)state;
+    struct stepped s = {0};
+    stepped_init(&s, 2);
+    struct worker *system = s.world.sched.workers[0], *w = s.world.sched.workers[1];
+    struct pid to = actor_new(&w->thread, &restless_role, 'a', &s)->proc.pid;
+    struct pid other = actor_new(&s.world.sched.workers[2]->thread, &restless_role, 'b', &s)->proc.pid;
+    (void)was_woken(w);
+
+    for (unsigned i = 0; i < BURST_WAKEUP + 2; i++) {
+        actor_send(&system->thread, MSG_CAST, PID_NONE, to, 0, 0);
+        assert_int_equal(was_woken(w), i == 0 || i == BURST_WAKEUP);
+    }
+    assert_true(worker_has_work(system)); /* it must not sleep while it owes a wakeup */
+    sched_step(system);
+    assert_true(was_woken(w));
+    assert_false(worker_has_work(system));
+
+    /* A single cast needs no second wakeup. */
+    actor_send(&system->thread, MSG_CAST, PID_NONE, to, 0, 0);
+    assert_true(was_woken(w));
+    sched_step(system);
+    assert_false(was_woken(w));
+
+    /* A message for another worker ends the burst. */
+    actor_send(&system->thread, MSG_CAST, PID_NONE, to, 0, 0);
+    assert_true(was_woken(w));
+    actor_send(&system->thread, MSG_CAST, PID_NONE, to, 0, 0);
+    assert_false(was_woken(w));
+    actor_send(&system->thread, MSG_CAST, PID_NONE, other, 0, 0);
+    assert_true(was_woken(w));
+
+    /* A call never waits. */
+    actor_send(&system->thread, MSG_CAST, PID_NONE, to, 0, 0);
+    assert_true(was_woken(w));
+    actor_send(&system->thread, MSG_CALL, PID_NONE, to, 1, 0);
+    assert_true(was_woken(w));
+    world_stop(&s.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -263,6 +310,7 @@ int main(void)
         cmocka_unit_test(system_thread_round_ends_with_slow_messages_still_queued),
         cmocka_unit_test(processes_get_as_much_time_as_timers_that_are_always_due),
         cmocka_unit_test(next_process_can_be_selected_by_kind),
+        cmocka_unit_test(burst_of_casts_wakes_its_worker_at_the_start_at_intervals_and_at_the_end),
         cmocka_unit_test(remaining_processes_can_be_iterated_after_stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,6 +12,10 @@ struct session_message {
     uint32_t len;
     uint32_t cut;    /* number of bytes already split into frames */
     uint32_t frames; /* number of unacknowledged frames */
+    uint32_t copied; /* number of bytes in `data`; the others are in `lent` */
+    const uint8_t *lent;
+    void (*release)(void *owner);
+    void *owner;
     uint8_t data[];
 };
 
@@ -93,6 +97,13 @@ static void check(const struct session *s)
         die("session: invariant failed: %s", broken);
 }
 
+static void free_queued(struct session_message *m)
+{
+    if (m->release)
+        m->release(m->owner);
+    mem_free(m);
+}
+
 static void release_first(struct session *s)
 {
     struct session_message *m = sent_at(s, s->first_sent)->message;
@@ -104,7 +115,7 @@ static void release_first(struct session *s)
     if (--m->frames == 0 && m->cut == m->len) {
         ASSERT(s->pending >= cost(m));
         s->pending -= cost(m);
-        mem_free(m);
+        free_queued(m);
     }
 }
 
@@ -116,7 +127,7 @@ void session_fini(struct session *s)
     for (size_t i = 0; i < FRAME_LANES; i++) {
         struct list *node;
         while ((node = list_pop_front(&s->lanes[i].messages)))
-            mem_free(list_entry(node, struct session_message, node));
+            free_queued(list_entry(node, struct session_message, node));
     }
 
     mem_free(s->sent);
@@ -142,7 +153,8 @@ int session_prepare(struct session_message **out, uint64_t key, const struct net
     if (len == 0 || len > NET_MAX_MESSAGE)
         return len ? ERR_TOOLARGE : ERR_ARGUMENT;
 
-    struct session_message *m = mem_alloc(sizeof(*m) + len);
+    size_t copied = parts->release ? parts->head_len : len;
+    struct session_message *m = mem_alloc(sizeof(*m) + copied);
     if (!m)
         return ERR_NOMEM;
 
@@ -150,8 +162,13 @@ int session_prepare(struct session_message **out, uint64_t key, const struct net
     m->len = (uint32_t)len;
     m->cut = 0;
     m->frames = 0;
+    m->copied = (uint32_t)copied;
+    m->lent = parts->body;
+    m->release = parts->release;
+    m->owner = parts->owner;
+
     memcpy(m->data, parts->head, parts->head_len);
-    if (parts->body_len)
+    if (copied > parts->head_len)
         memcpy(m->data + parts->head_len, parts->body, parts->body_len);
 
     *out = m;
@@ -230,7 +247,7 @@ static int cut_next(struct session *s)
     struct list *turn = list_pop_front(&s->turns);
     struct session_lane *lane = list_entry(turn, struct session_lane, turn);
     struct session_message *m = list_entry(lane->messages.next, struct session_message, node);
-    uint32_t len = m->len - m->cut;
+    uint32_t len = (m->cut < m->copied ? m->copied : m->len) - m->cut; /* a frame's bytes are contiguous */
     if (len > FRAME_MAX_PAYLOAD)
         len = FRAME_MAX_PAYLOAD;
 
@@ -260,12 +277,13 @@ int session_next(struct session *s, struct frame *out)
     uint64_t number = s->next_write++;
     const struct session_sent *sent = sent_at(s, number);
     const struct session_message *m = sent->message;
+    bool is_lent = sent->offset >= m->copied;
     *out = (struct frame){.type = FRAME_DATA,
                           .number = number,
                           .acknowledged = session_ack(s),
                           .key = m->key,
                           .total = m->len,
-                          .data = m->data + sent->offset,
+                          .data = is_lent ? m->lent + (sent->offset - m->copied) : m->data + sent->offset,
                           .len = sent->len};
 
     check(s);

@@ -59,7 +59,7 @@ void session_fini(struct session *s);
 
 /* True if a message of `len` bytes would be accepted without SEND_RESERVED. */
 bool session_has_room(const struct session *s, size_t len);
-/* Copies the bytes into a new message for session_queue. The caller does not need to hold the session's lock.
+/* Puts the parts into a new message for session_queue. The caller does not need to hold the session's lock.
  * Errors: ERR_ARGUMENT (empty message), ERR_TOOLARGE, ERR_NOMEM. Use session_drop, which accepts NULL, to
  * free a message that was not queued. */
 int session_prepare(struct session_message **out, uint64_t key, const struct net_parts *parts);

@@ -145,6 +145,10 @@ struct net_parts {
     size_t head_len;
     const void *body;
     size_t body_len;
+    /* If this is set, `body` is lent instead of copied. After a send that succeeds, and only then, some thread
+     * calls release(owner) once `body` is no longer needed, possibly before the send returns. */
+    void (*release)(void *owner);
+    void *owner;
 };
 
 /* A message in one part. The pointer is valid until the end of the enclosing block. */
@@ -167,7 +171,7 @@ struct transport_ops {
     void (*redial)(struct transport *t, uint64_t peer);
     /* Stops dialling the node. An open session is not affected. */
     void (*forget)(struct transport *t, const char *node_id);
-    /* Queues a copy of one message, even while there is no connection. Messages with the same key keep their
+    /* Queues one message, even while there is no connection. Messages with the same key keep their
      * order; different keys are served round-robin. Returns ERR_NOCONNECTION if the session has ended, or
      * ERR_OVERLOADED if the queue is full. After ERR_OVERLOADED, only SEND_RESERVED messages are accepted
      * until half of the queue is free. Other errors: ERR_TOOLARGE, ERR_NOMEM. */

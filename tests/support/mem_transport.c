@@ -137,7 +137,11 @@ static int op_send(struct transport *t, uint64_t peer, uint64_t key, const struc
     size_t len = parts->head_len + parts->body_len;
     if (h->net->room && len > h->net->room && !(flags & SEND_RESERVED))
         return ERR_OVERLOADED;
-    return put(h, other, key, parts, false);
+
+    int err = put(h, other, key, parts, false);
+    if (!err && parts->release)
+        parts->release(parts->owner);
+    return err;
 }
 
 /* Does nothing, because this transport does not batch messages. */

@@ -284,6 +284,63 @@ static void a_wrong_byte_count_breaks_an_invariant(void **state)
     session_fini(&s);
 }
 
+static void count_release(void *count)
+{
+    ++*(int *)count;
+}
+
+static int send_lent(struct session *s, const uint8_t *body, size_t len, int *released)
+{
+    struct net_parts parts = {"head", 4, body, len, count_release, released};
+    struct session_message *m;
+    assert_int_equal(session_prepare(&m, 1, &parts), 0);
+    int err = session_queue(s, &m, 0);
+    session_drop(m);
+    return err;
+}
+
+static void lent_body_survives_a_resume_and_is_released_once(void **state)
+{
+    (void)state;
+    static uint8_t body[2 * FRAME_MAX_PAYLOAD + 7];
+    for (size_t i = 0; i < sizeof body; i++)
+        body[i] = (uint8_t)(i % 251);
+
+    struct session a, b;
+    int released = 0;
+    session_init(&a, 1, sizeof body);
+    session_init(&b, 1, sizeof body);
+    assert_int_equal(send_lent(&a, body, sizeof body, &released), 0);
+    assert_int_equal(send_lent(&a, body, sizeof body, &released), ERR_OVERLOADED);
+
+    /* Each connection delivers one frame, and loses the others. */
+    struct frame f;
+    const uint8_t *data;
+    size_t len;
+    for (int whole = 0; !whole;) {
+        session_resume(&a, b.received);
+        assert_int_equal(session_next(&a, &f), 1);
+        whole = session_receive(&b, &f, &data, &len);
+        assert_true(whole >= 0);
+        while (session_next(&a, &f))
+            continue;
+    }
+    assert_int_equal(len, 4 + sizeof body);
+    assert_memory_equal(data, "head", 4);
+    assert_memory_equal(data + 4, body, sizeof body);
+
+    assert_int_equal(released, 0);
+    assert_int_equal(session_acknowledged(&a, session_ack(&b)), 0);
+    assert_int_equal(released, 1);
+
+    /* The session ends with one message half sent. */
+    assert_int_equal(send_lent(&a, body, sizeof body, &released), 0);
+    assert_int_equal(session_next(&a, &f), 1);
+    session_fini(&a);
+    session_fini(&b);
+    assert_int_equal(released, 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -296,6 +353,7 @@ int main(void)
         cmocka_unit_test(a_full_session_refuses_until_half_of_it_is_free),
         cmocka_unit_test(a_message_larger_than_the_bound_passes_alone),
         cmocka_unit_test(a_small_message_is_not_stuck_behind_a_big_one),
+        cmocka_unit_test(lent_body_survives_a_resume_and_is_released_once),
         cmocka_unit_test(late_acknowledgement_advances_a_resumed_session),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -196,23 +196,22 @@ function M.workflows(contender, scale)
 end
 
 --- Returns a trial that runs programs/NAME.lua, or its counterpart in erlang/.
----@param options? { flush?: boolean, workers?: integer, dozor_flags?: string[], erl_flags?: string[] } with `flush`, each commit
----  waits for the disk
+---@param options? { workers?: integer, dozor_flags?: string[], erl_flags?: string[] }
 function M.program(name, options)
   options = options or {}
-  local flush, workers = tostring(options.flush or false), options.workers or 0
+  local workers = options.workers or 0
   return function(contender, scale)
     scale = ("%.6f"):format(scale)
     if not contender.dozor then
       return shell.figures {
         "erl", "-noshell", "-pa", beams(), "-start_epmd", "false", "-epmd_module", "bench_epmd", "-bench_dir", work,
-        "-bench_flush", flush, "-kernel", "inet_dist_use_interface", "{127,0,0,1}", "logger_level", "none",
+        "-kernel", "inet_dist_use_interface", "{127,0,0,1}", "logger_level", "none",
         "-bench_programs", here .. "/programs", "-run", "bench", "main", name, scale, unpack(options.erl_flags or {}),
       }
     end
     local store, script = work .. "/store", ("%s/programs/%s.lua"):format(here, name)
     shell.run { "rm", "-rf", store }
-    local command = dozor_run(contender, "--store", store, "--store-flush", flush, "--workers", workers, unpack(options.dozor_flags or {}))
+    local command = dozor_run(contender, "--store", store, "--store-flush", "true", "--workers", workers, unpack(options.dozor_flags or {}))
     table.insert(command, script)
     table.insert(command, scale)
     return shell.figures(command)

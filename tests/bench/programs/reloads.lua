@@ -53,7 +53,7 @@ function M.measure(prepare, project, check, node_count)
   uv.os_setenv("XDG_RUNTIME_DIR", directory)
   for i = 1, #entries do
     nodes[i] = peers.run {
-      "up", "--node", "n" .. i, "--log-level", "error", "--store", directory .. "/store", "--store-flush", "false",
+      "up", "--node", "n" .. i, "--log-level", "error", "--store", directory .. "/store", "--store-flush", "true",
       "--behaviors", BEHAVIORS, directory .. "/cluster.lua",
     }
   end

@@ -138,6 +138,10 @@ small=()
 prints "The sums are equal" inside PAUSE_MS=0 "${small[@]}" dozor up --store dozor-state \
   "$prefix/share/doc/dozor/examples/meters/cluster.lua"
 
+step "the README's cluster"
+cp "$source_dir/README.md" "$root/work/"
+quietly inside tests/release/readme_cluster.sh README.md
+
 step "a new project, and SQLite"
 quietly inside sh -ec 'dozor new shop && cd shop && dozor test'
 spec store --store sqlite-store

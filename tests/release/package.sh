@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # package.sh [BUILD] - makes the Debian package of a build (build/release), installs it in a fresh Debian of this machine's release
-# and tries it there: lintian, the program, a new project, its services, the C library. Needs root, debootstrap, systemd-container,
-# lintian, some minutes and 1 GB; see debian_root.sh for its settings.
+# and tries it there: lintian, the program, a new project, its services, the README's cluster, the C library. Needs root, debootstrap,
+# systemd-container, lintian, some minutes and 1 GB; see debian_root.sh for its settings.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/debian_root.sh"
 build="$(cd "${1:-$source_dir/build/release}" && pwd)"
@@ -61,6 +61,10 @@ done
 for node in a b; do
   [ "$(booted dozor reload --dry-run --node "$node")" = "nothing has changed; no children were restarted" ] || fail "the unit of $node has not reloaded it"
 done
+
+step "the README's cluster"
+cp "$source_dir/README.md" "$source_dir/tests/release/readme_cluster.sh" "$root/opt/"
+quietly booted /opt/readme_cluster.sh /opt/README.md
 stop_container
 
 step "the C library"

@@ -55,8 +55,9 @@ function M.switch_to_copy()
     files.store = "" -- no node would finish the copied work, which the final checks would report
   end
 
-  -- The copy has no client to cancel a poll or to resume a paused workflow. workflows.lua checks that the real ones end.
-  test.expect_crash "is still failing at the end"
+  -- The copy has no client to cancel a poll or to resume a paused map. workflows.lua checks that the real ones end.
+  test.expect_crash "the step 'poll' of the workflow"
+  test.expect_crash "the step 'items' of the workflow"
 end
 
 --- Prepares a node on the real store. Only a fault may cost it its lease.

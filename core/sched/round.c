@@ -131,13 +131,6 @@ static void flush(struct worker *w)
         ports->flush(ports->remote, &w->thread);
 }
 
-static void end_burst(struct worker *w)
-{
-    if (w->burst.length > 1)
-        worker_wake(sched_worker(w->sched, w->burst.thread));
-    w->burst.length = 0;
-}
-
 /* Makes the watchdog's timer fire now if another thread has requested an immediate check. */
 static void hurry_watchdog(struct worker *system, uint64_t now)
 {
@@ -168,6 +161,8 @@ static bool catch_up(struct worker *w)
 
 bool sched_step(struct worker *w)
 {
+    worker_wake_owed(w);
+
     uint64_t now = worker_read_clock(w);
     /* The system thread has no long turns, and its heartbeats must not wait for a full inbox. */
     bool any = timers_next(&w->thread) <= now && !worker_is_system(w) && catch_up(w);
@@ -185,7 +180,7 @@ bool sched_step(struct worker *w)
 
     look_at_loop(w);
     flush(w);
-    end_burst(w);
+    worker_wake_owed(w);
     return any;
 }
 
@@ -206,7 +201,7 @@ void sched_each_process(struct worker *w, void (*visit)(void *ctx, struct thread
 bool worker_has_work(struct worker *w)
 {
     return !mpsc_empty(&w->inbox->queue) || atomic_load_explicit(&w->stopping, memory_order_seq_cst) ||
-           !list_empty(&w->thread.runq) || w->thread.unflushed || w->burst.length > 1 ||
+           !list_empty(&w->thread.runq) || w->thread.unflushed || w->owed.messages > 0 ||
            section_is_closed(&w->section) ||
            (worker_is_system(w) && atomic_load_explicit(&w->sched->watchdog.called, memory_order_seq_cst));
 }
@@ -226,11 +221,21 @@ void worker_wake(struct worker *w)
     wakeup_send(&w->wake);
 }
 
-bool burst_delays_wakeup(struct worker *system, uint32_t thread)
+void worker_wake_later(struct worker *from, uint32_t thread)
 {
-    if (system->burst.thread != thread)
-        end_burst(system);
+    from->owed.threads[thread / 64] |= 1ull << thread % 64;
+    if (++from->owed.messages == OWED_MESSAGES)
+        worker_wake_owed(from);
+}
 
-    system->burst.thread = thread;
-    return system->burst.length++ % BURST_WAKEUP != 0;
+void worker_wake_owed(struct worker *from)
+{
+    struct owed_wakeups *owed = &from->owed;
+    if (owed->messages == 0)
+        return;
+
+    owed->messages = 0;
+    for (uint32_t i = 0; i < sizeof owed->threads / sizeof *owed->threads; i++)
+        for (uint64_t *bits = &owed->threads[i]; *bits; *bits &= *bits - 1)
+            worker_wake(sched_worker(from->sched, i * 64 + (uint32_t)__builtin_ctzll(*bits)));
 }

@@ -14,16 +14,17 @@
 #define SLICE_LOOKS     16u      /* process runs between two reads of the clock; a power of two */
 #define SLICE_GLANCES   4u       /* process runs between two reads of the cheap, coarse clock */
 #define INBOX_BATCH     4096u    /* maximum inbox messages delivered in a round in which no timer is due */
-#define BURST_WAKEUP    256u     /* a burst wakes its worker once in this many messages */
+#define OWED_MESSAGES   256u     /* maximum messages that wait for a delayed wakeup */
 #define LOAD_MAX        256u
 
 /* Wakes the thread if it is sleeping. The caller must first publish the work with seq_cst ordering. Any
  * thread. */
 void worker_wake(struct worker *w);
-/* Notes a send or cast that the system thread has posted to `thread`. Returns true if the wakeup may be left to a
- * later message or to the end of the round. A worker that shares the system thread's core would otherwise displace
- * that thread for every few messages. */
-bool burst_delays_wakeup(struct worker *system, uint32_t thread);
+/* Makes `from` wake `thread` at its next worker_wake_owed, or once it has delayed OWED_MESSAGES wakeups. In a burst
+ * of messages, a receiver that shares the sender's core would otherwise displace it after every few. */
+void worker_wake_later(struct worker *from, uint32_t thread);
+/* Runs at the start and at the end of each round, and a thread does not sleep while it owes a wakeup. */
+void worker_wake_owed(struct worker *from);
 /* Returns the process that the worker is currently running, or PID_NONE. Any thread may call this function,
  * but the result may be stale immediately. */
 struct pid worker_running(struct worker *w);

@@ -18,17 +18,27 @@
 
 /* --- ports --- */
 
-/* Returns false if the wakeup follows later, or if the sending worker will run the system thread's round itself
- * (standin.h). */
-static bool must_wake(struct thread *from, uint32_t thread, struct worker *w, bool is_one_way)
+/* Returns false if the sending worker will run the system thread's round itself (standin.h). */
+static bool must_wake(struct thread *from, uint32_t thread, struct worker *w)
 {
-    if (from->index == THREAD_SYSTEM && thread != THREAD_SYSTEM) {
+    if (from->index == THREAD_SYSTEM && thread != THREAD_SYSTEM)
         standin_note_fed(w);
-        return !is_one_way || !burst_delays_wakeup(worker_of_thread(from), thread);
-    }
-
     bool by_worker = from->index != THREAD_SYSTEM && from->index < THREADS_MAX;
     return thread != THREAD_SYSTEM || !by_worker || !standin_leave(from);
+}
+
+/* The system thread has no long turns, so the sends and casts that it receives may wait for the end of its round. */
+static bool is_in_burst(const struct thread *from, const struct msg *msg)
+{
+    if (from->index == THREAD_SYSTEM)
+        return msg->kind == MSG_SEND || msg->kind == MSG_CAST;
+    return from->in_burst && from->index < THREADS_MAX;
+}
+
+static void end_burst(struct thread *t)
+{
+    if (t->index < THREADS_MAX)
+        worker_wake_owed(worker_of_thread(t));
 }
 
 static void post(void *ctx, struct thread *from, uint32_t thread, struct msg *msg)
@@ -37,13 +47,17 @@ static void post(void *ctx, struct thread *from, uint32_t thread, struct msg *ms
     struct sched *s = from->rt->ports.sched;
     struct pid target = msg->to;
     bool kill = msg->kind == MSG_KILL;
-    bool is_one_way = msg->kind == MSG_SEND || msg->kind == MSG_CAST;
+    bool may_wait = is_in_burst(from, msg);
     mpsc_push(&sched_worker(s, thread)->inbox->queue, &msg->node); /* seq_cst, as worker_wake requires */
 
     /* The worker is looked up again, because it may have been replaced. A replacement that starts after this
      * point finds the message without being woken. */
-    if (must_wake(from, thread, sched_worker(s, thread), is_one_way))
-        worker_wake(sched_worker(s, thread));
+    if (must_wake(from, thread, sched_worker(s, thread))) {
+        if (may_wait)
+            worker_wake_later(worker_of_thread(from), thread);
+        else
+            worker_wake(sched_worker(s, thread));
+    }
 
     if (kill)
         watchdog_driver_note_kill(sched_worker(s, thread), target);
@@ -255,6 +269,7 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
 
     rt->ports.sched = s;
     rt->ports.post = post;
+    rt->ports.end_burst = end_burst;
     rt->ports.thread_count = thread_count;
     rt->ports.thread_computes = thread_computes;
     rt->ports.deliver = inbox_arrive;

@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "proc/groups/broadcast.h"
 #include "world.h"
 
 #define MS 1000000ull
@@ -260,44 +261,60 @@ static bool was_woken(struct worker *w)
     return atomic_exchange(&w->asleep, 1) == 0;
 }
 
-static void burst_of_casts_wakes_its_worker_at_the_start_at_intervals_and_at_the_end(void **state)
+static void casts_of_the_system_thread_share_their_wakeups(void **state)
 {
     (void)state;
     struct stepped s = {0};
     stepped_init(&s, 2);
-    struct worker *system = s.world.sched.workers[0], *w = s.world.sched.workers[1];
-    struct pid to = actor_new(&w->thread, &restless_role, 'a', &s)->proc.pid;
-    struct pid other = actor_new(&s.world.sched.workers[2]->thread, &restless_role, 'b', &s)->proc.pid;
-    (void)was_woken(w);
+    struct worker *system = s.world.sched.workers[0];
+    struct worker *workers[] = {system, s.world.sched.workers[1], s.world.sched.workers[2]};
+    struct pid first = actor_new(&workers[1]->thread, &restless_role, 'a', &s)->proc.pid;
+    struct pid second = actor_new(&workers[2]->thread, &restless_role, 'b', &s)->proc.pid;
+    (void)was_woken(workers[1]);
+    (void)was_woken(workers[2]);
 
-    for (unsigned i = 0; i < BURST_WAKEUP + 2; i++) {
-        actor_send(&system->thread, MSG_CAST, PID_NONE, to, 0, 0);
-        assert_int_equal(was_woken(w), i == 0 || i == BURST_WAKEUP);
+    for (unsigned i = 1; i <= OWED_MESSAGES + 1; i++) {
+        actor_send(&system->thread, MSG_CAST, PID_NONE, first, 0, 0);
+        assert_int_equal(was_woken(workers[1]), i == OWED_MESSAGES);
     }
+    assert_false(was_woken(workers[2]));
+
+    actor_send(&system->thread, MSG_CAST, PID_NONE, second, 0, 0);
     assert_true(worker_has_work(system)); /* it must not sleep while it owes a wakeup */
     sched_step(system);
-    assert_true(was_woken(w));
+    assert_true(was_woken(workers[1]));
+    assert_true(was_woken(workers[2]));
     assert_false(worker_has_work(system));
 
-    /* A single cast needs no second wakeup. */
-    actor_send(&system->thread, MSG_CAST, PID_NONE, to, 0, 0);
-    assert_true(was_woken(w));
-    sched_step(system);
-    assert_false(was_woken(w));
+    actor_send(&system->thread, MSG_CALL, PID_NONE, first, 1, 0);
+    assert_true(was_woken(workers[1]));
+    world_stop(&s.world);
+}
 
-    /* A message for another worker ends the burst. */
-    actor_send(&system->thread, MSG_CAST, PID_NONE, to, 0, 0);
-    assert_true(was_woken(w));
-    actor_send(&system->thread, MSG_CAST, PID_NONE, to, 0, 0);
-    assert_false(was_woken(w));
-    actor_send(&system->thread, MSG_CAST, PID_NONE, other, 0, 0);
+static void worker_delays_a_wakeup_only_in_a_burst(void **state)
+{
+    (void)state;
+    struct stepped s = {0};
+    stepped_init(&s, 2);
+    struct thread *from = &s.world.sched.workers[1]->thread;
+    struct worker *w = s.world.sched.workers[2];
+    struct pid to = actor_new(&w->thread, &restless_role, 'a', &s)->proc.pid;
+    (void)was_woken(w);
+
+    actor_send(from, MSG_SEND, PID_NONE, to, 0, 0);
     assert_true(was_woken(w));
 
-    /* A call never waits. */
-    actor_send(&system->thread, MSG_CAST, PID_NONE, to, 0, 0);
+    from->in_burst = true;
+    actor_send(from, MSG_SEND, PID_NONE, to, 0, 0);
+    assert_false(was_woken(w));
+    from->in_burst = false;
+
+    /* A broadcast leaves no wakeup to the end of its sender's turn, which may be long. */
+    struct msg *m = msg_new_must(MSG_SEND, NULL, 0);
+    broadcast_deliver(from, 1, m, &to, 1);
+    msg_free(m);
     assert_true(was_woken(w));
-    actor_send(&system->thread, MSG_CALL, PID_NONE, to, 1, 0);
-    assert_true(was_woken(w));
+    assert_false(from->in_burst);
     world_stop(&s.world);
 }
 
@@ -310,7 +327,8 @@ int main(void)
         cmocka_unit_test(system_thread_round_ends_with_slow_messages_still_queued),
         cmocka_unit_test(processes_get_as_much_time_as_timers_that_are_always_due),
         cmocka_unit_test(next_process_can_be_selected_by_kind),
-        cmocka_unit_test(burst_of_casts_wakes_its_worker_at_the_start_at_intervals_and_at_the_end),
+        cmocka_unit_test(casts_of_the_system_thread_share_their_wakeups),
+        cmocka_unit_test(worker_delays_a_wakeup_only_in_a_burst),
         cmocka_unit_test(remaining_processes_can_be_iterated_after_stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

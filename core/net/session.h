@@ -61,7 +61,7 @@ void session_fini(struct session *s);
 bool session_has_room(const struct session *s, size_t len);
 /* Puts the parts into a new message for session_queue. The caller does not need to hold the session's lock.
  * Errors: ERR_ARGUMENT (empty message), ERR_TOOLARGE, ERR_NOMEM. Use session_drop, which accepts NULL, to
- * free a message that was not queued. */
+ * free a message that was not queued; it does not release a lent body. */
 int session_prepare(struct session_message **out, uint64_t key, const struct net_parts *parts);
 void session_drop(struct session_message *m);
 /* Takes ownership of the message, or returns ERR_OVERLOADED. With SEND_RESERVED, the queue may exceed its

@@ -13,11 +13,14 @@ ask() { # ask SQL
   if [ "$store" = sqlite ]; then sqlite3 -readonly dozor-state/*.db "$1"; else psql -XAt "$POSTGRES" -c "$1"; fi
 }
 
-has_indexes() {
+list_indexes() {
   local names="SELECT name FROM sqlite_schema"
   [ "$store" = sqlite ] || names="SELECT indexrelid::regclass::text AS name FROM pg_index WHERE indisvalid"
-  [ "$(ask "SELECT count(*) FROM ($names) AS names WHERE name LIKE '${prefix}_index_%'")" = "$INDEX_COUNT" ]
+  ask "SELECT name FROM ($names) AS names WHERE name LIKE '${prefix}_index_%' ORDER BY name"
 }
+
+has_indexes() { [ "$(list_indexes | wc -l)" = "$INDEX_COUNT" ]; }
+has_old_indexes() { [ "$(list_indexes)" = "$old_indexes" ]; }
 
 says_or_has_exited() { says "$1" "$2" || has_exited "$started"; }
 
@@ -34,7 +37,7 @@ freeze_tree() { # freeze_tree PID
 }
 
 stop_cleanly() {
-  kill "$started"
+  kill "$started" || fail "the program has exited early"
   wait_until 60 has_exited "$started" || fail "the program does not stop"
   wait "$started" || fail "the program has stopped with exit code $?"
 }
@@ -42,12 +45,13 @@ stop_cleanly() {
 kill_everything() {
   local pids
   mapfile -t pids < <(freeze_tree "$started")
+  [ "${#pids[@]}" -gt 0 ] || fail "the program has exited early"
   { kill -9 "${pids[@]}" && wait "$started"; } 2>/dev/null
   wait_until have_ended "${pids[@]}" || fail "a process has survived"
 }
 
 run_case() { # run_case sqlite|postgres run|up stop|kill
-  local store="$1" prefix=dozor command=(run main.lua)
+  local store="$1" prefix=dozor old_indexes command=(run main.lua)
   [ "$2" = run ] || command=(up cluster.lua)
   if [ "$store" = postgres ]; then
     prefix="$2_$3_$$"
@@ -65,6 +69,7 @@ run_case() { # run_case sqlite|postgres run|up stop|kill
   start old env PHASE=fill "$old" "${command[@]}"
   await_line old "the store is filled"
   wait_until has_indexes || fail "the old program builds no indexes"
+  old_indexes="$(list_indexes)"
   if [ "$3" = stop ]; then stop_cleanly; else kill_everything; fi
   sleep 1 # nothing runs, so only time passes: the short alarms, sleeps and backoffs become due
 
@@ -72,7 +77,7 @@ run_case() { # run_case sqlite|postgres run|up stop|kill
   await_line new "only the delayed message is left"
   run 0 "$new" queue retry accounts/delayed
   await_line new "everything is right"
-  wait_until has_indexes || fail "the new program has other indexes"
+  wait_until has_old_indexes || fail "the new program has other indexes"
   [ "$store" != sqlite ] || [ "$(ask 'PRAGMA integrity_check')" = ok ] || fail "the file is damaged"
   stop_cleanly
 }

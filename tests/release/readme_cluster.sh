@@ -40,7 +40,8 @@ kill -9 "$(dozor nodes | awk '/^c@/ { print $3 }')"
 eventually "index  running on ., restarted 2 times" tree
 
 sed -i 's/stage "index"/&, stage "notify"/' cluster.lua
-dozor reload | grep "pipeline/notify  starts" || fail "the reload adds no stage"
+dozor reload >reload.log || fail "the reload has exited with $?"
+grep -q "pipeline/notify  starts" reload.log || fail "the reload adds no stage"
 eventually "notify  running" tree
 
 trap - EXIT

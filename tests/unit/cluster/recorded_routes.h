@@ -29,6 +29,8 @@ static inline int record_send(struct transport *t, uint64_t peer, uint64_t key, 
              flags & SEND_LATER      ? "..."
              : flags & SEND_RESERVED ? "!"
                                      : "");
+    if (!n->answer && parts->release)
+        parts->release(parts->owner);
     return n->answer;
 }
 

@@ -13,10 +13,11 @@ ask() { # ask SQL
   if [ "$store" = sqlite ]; then sqlite3 -readonly dozor-state/*.db "$1"; else psql -XAt "$POSTGRES" -c "$1"; fi
 }
 
+# On SQLite, a name ends with the build of the library, which may change. The digest before it identifies the index.
 list_indexes() {
   local names="SELECT name FROM sqlite_schema"
   [ "$store" = sqlite ] || names="SELECT indexrelid::regclass::text AS name FROM pg_index WHERE indisvalid"
-  ask "SELECT name FROM ($names) AS names WHERE name LIKE '${prefix}_index_%' ORDER BY name"
+  ask "SELECT name FROM ($names) AS names WHERE name LIKE '${prefix}_index_%' ORDER BY name" | grep -oE '_index_[0-9a-f]+'
 }
 
 has_indexes() { [ "$(list_indexes | wc -l)" = "$INDEX_COUNT" ]; }

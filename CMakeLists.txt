@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 
 # DOZOR_VERSION is the version in dozor.h. PROJECT_VERSION lacks its suffix, such as -rc.1.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS core/include/dozor.h)
@@ -17,7 +17,7 @@ if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYP
   set(CMAKE_BUILD_TYPE Release CACHE STRING "The type of build: Release, RelWithDebInfo, MinSizeRel or Debug" FORCE)
 endif()
 
-set(CMAKE_C_STANDARD 11)
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
@@ -36,6 +36,17 @@ if(DOZOR_TESTS AND NOT DOZOR_TESTS MATCHES "^(ALL|ON|TRUE|YES|Y|1)$")
 endif()
 if(NOT CMAKE_SYSTEM_NAME STREQUAL "Linux" OR NOT CMAKE_SIZEOF_VOID_P EQUAL 8)
   message(FATAL_ERROR "dozor needs a 64-bit Linux: x86-64 or ARM64")
+endif()
+
+# A cross build may use GCC 15, because the ARM64 release archive is built with conda-forge's cross compiler of that version.
+set(oldest_GNU 16)
+set(oldest_Clang 22)
+if(CMAKE_CROSSCOMPILING)
+  set(oldest_GNU 15)
+endif()
+if(CMAKE_C_COMPILER_VERSION VERSION_LESS "${oldest_${CMAKE_C_COMPILER_ID}}")
+  message(FATAL_ERROR "dozor needs GCC ${oldest_GNU} or Clang ${oldest_Clang}, but ${CMAKE_C_COMPILER} has the version "
+    "${CMAKE_C_COMPILER_VERSION}. Delete ${CMAKE_BINARY_DIR}, and see \"Building with CMake\" in docs/start/installing.md.")
 endif()
 
 # Hardening, and a build id. These options precede deps/*.cmake, so that they also apply to the libraries built there.

@@ -1,7 +1,7 @@
 # Hundreds of programs are linked here: mold, where it is installed, takes a tenth of the time.
 find_program(MOLD mold)
 if(MOLD)
-  add_link_options(-fuse-ld=mold)
+  set(CMAKE_LINKER_TYPE MOLD)
 endif()
 
 set(DOZOR_TEST_PROGRAM "" CACHE FILEPATH "A dozor to test instead of the one that is built; tests that do not use it are disabled")

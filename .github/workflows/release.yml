@@ -43,7 +43,7 @@ jobs:
       - name: Install Debian's tools
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends bison build-essential busybox-static bzip2 ca-certificates cmake curl flex git \
+          apt-get install -y --no-install-recommends bison build-essential busybox-static bzip2 ca-certificates curl flex git \
             gdb-multiarch iproute2 jq ninja-build openssl patchelf pkg-config postgresql qemu-user qemu-user-static tcl
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
@@ -52,6 +52,7 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - uses: actions/checkout@v4
+      - run: scripts/setup --program # for CMake 4.4
       - uses: actions/download-artifact@v4
         with:
           name: sources

@@ -175,7 +175,7 @@ static int skip_if_unchanged(struct activation *activation, dz_builder *state)
     return buf_append(&activation->saved, bytes->data, bytes->len);
 }
 
-_Static_assert(DZ_NO_REPLY == NATIVE_NO_REPLY && DZ_UNHANDLED == NATIVE_UNHANDLED, "results must match");
+static_assert(DZ_NO_REPLY == NATIVE_NO_REPLY && DZ_UNHANDLED == NATIVE_UNHANDLED, "results must match");
 
 /* Runs the callback. Returns 0, DZ_NO_REPLY, DZ_UNHANDLED or a negative error. */
 static int run_callback(struct dz_context *context, const struct vm_native_call *call, dz_builder *out)

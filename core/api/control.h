@@ -11,7 +11,6 @@
 #ifndef API_CONTROL_H
 #define API_CONTROL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <uv.h>
 

@@ -2,6 +2,7 @@
  * them. */
 #include "base/alloc.h"
 
+#include <stdckdint.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,7 +21,7 @@ void *mem_zalloc(size_t count, size_t size)
 {
     /* calloc also detects the overflow, but a sanitizer's calloc aborts instead of returning NULL. */
     size_t bytes;
-    if (__builtin_mul_overflow(count, size, &bytes))
+    if (ckd_mul(&bytes, count, size))
         return NULL;
     if (bytes > THREAD_CACHE_MAX)
         return calloc(count, size);

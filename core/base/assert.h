@@ -29,7 +29,7 @@
     } while (0)
 
 /* Writes one line to stderr, without blocking on a slow reader, and aborts. */
-_Noreturn void die(const char *format, ...) __attribute__((format(printf, 1, 2), cold));
+[[noreturn]] void die(const char *format, ...) __attribute__((format(printf, 1, 2), cold));
 
 #define container_of(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 

@@ -5,7 +5,6 @@
 #ifndef BASE_CRASH_RATE_H
 #define BASE_CRASH_RATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include "base/log.h"
 #include "base/metrics.h"

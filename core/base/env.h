@@ -6,7 +6,6 @@
 #ifndef BASE_ENV_H
 #define BASE_ENV_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct env {

@@ -16,7 +16,6 @@
 #ifndef BASE_LINE_QUEUE_H
 #define BASE_LINE_QUEUE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -8,7 +8,6 @@
 #define BASE_LOG_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"

@@ -1,6 +1,5 @@
 #include "base/metrics.h"
 
-#include <stdbool.h>
 #include <string.h>
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -6,7 +6,6 @@
 #define BASE_MPSC_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 struct mpsc_node {

@@ -1,6 +1,5 @@
 #include "base/near.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 static unsigned least_of(unsigned a, unsigned b, unsigned c)

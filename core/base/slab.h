@@ -8,7 +8,6 @@
 #ifndef BASE_SLAB_H
 #define BASE_SLAB_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/list.h"

@@ -8,7 +8,7 @@
 #define SLOW_NS   UINT64_C(1000000)
 
 static const double bounds[] = {TIMING_BOUNDS};
-_Static_assert(sizeof bounds / sizeof bounds[0] == TIMING_BUCKETS - 1, "one more bucket than bounds");
+static_assert(sizeof bounds / sizeof bounds[0] == TIMING_BUCKETS - 1, "one more bucket than bounds");
 
 /* The first piece of work in a minute opens it, so a series needs no timer. */
 struct minute {

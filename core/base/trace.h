@@ -7,7 +7,6 @@
 #define BASE_TRACE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 #define BASE_USER_FOLDER_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 /* True if `path` is a directory of this user, which no other user can open. With `make`, a missing one is

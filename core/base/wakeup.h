@@ -7,7 +7,6 @@
 #define BASE_WAKEUP_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <uv.h>
 
 struct wakeup {

@@ -12,7 +12,6 @@
 #ifndef CLI_BOOT_H
 #define CLI_BOOT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"

@@ -6,7 +6,6 @@
 #ifndef CLI_H
 #define CLI_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include "base/buf.h"
 #include "dozor.h"

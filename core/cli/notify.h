@@ -8,7 +8,6 @@
 #define CLI_NOTIFY_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 #include "dozor.h"

@@ -11,7 +11,6 @@
 #ifndef CLI_SIGNALS_H
 #define CLI_SIGNALS_H
 
-#include <stdbool.h>
 #include <uv.h>
 
 #define SIGNALS_TWIN_MS  100u  /* a second signal within this time is a duplicate of the first */

@@ -9,7 +9,6 @@
 #ifndef CLI_SIM_RUN_H
 #define CLI_SIM_RUN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include "api/host.h"
 #include "cli/boot.h"

@@ -12,7 +12,6 @@
 #ifndef CLUSTER_DETECTOR_H
 #define CLUSTER_DETECTOR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct detector_settings {

@@ -20,8 +20,8 @@ enum whose {
     WHOSE_NAME = 6, /* a u8 length, then a name registered on the receiving node */
 };
 
-_Static_assert(sizeof(struct msg) <= NET_HEADROOM,
-               "a message header must fit in front of the received payload");
+static_assert(sizeof(struct msg) <= NET_HEADROOM,
+              "a message header must fit in front of the received payload");
 
 #define HEADER_BYTES 13u /* kind, flags, code, ref */
 /* The flag that announces a trace context. It exists only on the wire; in a local message, the same bit is

@@ -4,7 +4,6 @@
 #ifndef CLUSTER_NODE_H
 #define CLUSTER_NODE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"

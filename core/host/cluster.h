@@ -8,7 +8,6 @@
 #ifndef HOST_CLUSTER_H
 #define HOST_CLUSTER_H
 
-#include <stdbool.h>
 #include "base/list.h"
 #include "host/config.h"
 #include "host/network.h"

@@ -8,7 +8,6 @@
 #ifndef HOST_CONFIG_H
 #define HOST_CONFIG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "term/fields.h"

@@ -11,7 +11,6 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include "base/env.h"
 #include "base/log.h"
 #include "host/cluster.h"

@@ -9,7 +9,6 @@
 #define HOST_REQUESTS_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include "base/heap.h"
 #include "base/map.h"
 #include "proc/system_process.h"

@@ -10,7 +10,6 @@
 #ifndef NET_CHANNEL_H
 #define NET_CHANNEL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"

@@ -2,7 +2,6 @@
 #ifndef NET_CONFIG_H
 #define NET_CONFIG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/env.h"

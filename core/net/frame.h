@@ -15,7 +15,6 @@
 #ifndef NET_FRAME_H
 #define NET_FRAME_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"

@@ -75,7 +75,7 @@
     X(multi_cleanup)
 
 struct libcurl {
-#define POINTER(name) __typeof__(curl_##name) *name;
+#define POINTER(name) typeof(curl_##name) *name;
     FUNCTIONS(POINTER)
 #undef POINTER
     unsigned version; /* in the form of LIBCURL_VERSION_NUM */

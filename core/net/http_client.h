@@ -8,7 +8,6 @@
 #ifndef NET_HTTP_CLIENT_H
 #define NET_HTTP_CLIENT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/buf.h"

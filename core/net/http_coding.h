@@ -6,7 +6,6 @@
 #ifndef NET_HTTP_CODING_H
 #define NET_HTTP_CODING_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <zlib.h>
 
@@ -21,10 +20,10 @@ struct http_window {
 
 /* Functions of the compression libraries that libcurl is linked with. Those of the others are NULL. */
 struct http_codecs {
-    __typeof__(inflateInit2_) *zlib_init;
-    __typeof__(inflate) *zlib_run;
-    __typeof__(inflateReset) *zlib_reset;
-    __typeof__(inflateEnd) *zlib_fini;
+    typeof(inflateInit2_) *zlib_init;
+    typeof(inflate) *zlib_run;
+    typeof(inflateReset) *zlib_reset;
+    typeof(inflateEnd) *zlib_fini;
     void *(*brotli_new)(void *alloc, void *free, void *ctx);
     int (*brotli_run)(void *state, size_t *in_len, uint8_t **in, size_t *out_len, uint8_t **out,
                       size_t *total);

@@ -14,7 +14,6 @@
 #define NET_HUB_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include "base/env.h"
 #include "base/heap.h"

@@ -8,7 +8,6 @@
 #define NET_LOOKUP_H
 
 #include <netdb.h>
-#include <stdbool.h>
 
 struct lookup;
 

@@ -11,7 +11,6 @@
 #ifndef NET_SESSION_H
 #define NET_SESSION_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/list.h"

@@ -10,7 +10,6 @@
 #ifndef NET_TLS_H
 #define NET_TLS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"

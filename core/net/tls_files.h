@@ -3,7 +3,6 @@
 #ifndef NET_TLS_FILES_H
 #define NET_TLS_FILES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include "base/log.h"
 #include "net/tls_types.h"

@@ -23,7 +23,6 @@
 #ifndef NET_TRANSPORT_H
 #define NET_TRANSPORT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"

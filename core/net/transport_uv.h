@@ -10,7 +10,6 @@
 #ifndef NET_TRANSPORT_UV_H
 #define NET_TRANSPORT_UV_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "net/config.h"

@@ -6,7 +6,6 @@
 #define NET_WIRE_H
 
 #include <endian.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

@@ -14,7 +14,6 @@
 #define PROC_PID_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <pthread.h>

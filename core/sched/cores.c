@@ -1,6 +1,5 @@
 #include "sched/cores.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <uv.h>

@@ -15,7 +15,6 @@
 #define SCHED_SECTION_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 struct section {
     _Atomic bool inside;
@@ -26,7 +25,7 @@ struct section {
 void section_prepare(void);
 void section_close(struct section *s);
 /* Blocks the calling thread forever. */
-void section_stand_still(struct section *s) __attribute__((noreturn, cold));
+[[noreturn]] void section_stand_still(struct section *s) __attribute__((cold));
 
 static inline bool section_is_closed(struct section *s)
 {

@@ -8,7 +8,6 @@
 #ifndef SCHED_SPIN_H
 #define SCHED_SPIN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define SPIN_SCORE_MAX  8u  /* maximum number of short waits that are remembered */

@@ -6,7 +6,6 @@
 #ifndef SERVE_ORIGIN_H
 #define SERVE_ORIGIN_H
 
-#include <stdbool.h>
 #include "proc/spawn.h"
 
 /* The values of a request's headers. An absent header has the length 0. */

@@ -6,7 +6,7 @@
 #include "serve/connection_log.h"
 #include "serve/timeouts.h"
 
-_Static_assert(sizeof(uv_buf_t) == sizeof(struct iovec), "libuv documents that the two types can be cast");
+static_assert(sizeof(uv_buf_t) == sizeof(struct iovec), "libuv documents that the two types can be cast");
 
 static void on_sent(uv_write_t *request, int status)
 {

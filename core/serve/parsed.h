@@ -4,7 +4,6 @@
 #ifndef SERVE_PARSED_H
 #define SERVE_PARSED_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Flags that are carried along with the message's sequence number. */

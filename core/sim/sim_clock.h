@@ -5,7 +5,6 @@
 #ifndef SIM_SIM_CLOCK_H
 #define SIM_SIM_CLOCK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define SIM_NEVER UINT64_MAX

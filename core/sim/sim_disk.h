@@ -6,7 +6,6 @@
 #ifndef SIM_SIM_DISK_H
 #define SIM_SIM_DISK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"

@@ -5,7 +5,6 @@
 #ifndef SIM_SIM_RAND_H
 #define SIM_SIM_RAND_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/hash.h"

@@ -4,7 +4,6 @@
 #ifndef SIM_SIM_TRACE_H
 #define SIM_SIM_TRACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/hash.h"

@@ -6,7 +6,6 @@
 #define SUP_SELECTORS_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include "base/map.h"
 #include "supervisor/machine/selector.h"

@@ -8,7 +8,6 @@
 #ifndef TERM_BUILD_H
 #define TERM_BUILD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"

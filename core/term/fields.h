@@ -6,7 +6,6 @@
 #ifndef TERM_FIELDS_H
 #define TERM_FIELDS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "term/build.h"

@@ -6,7 +6,6 @@
 #ifndef TERM_READ_H
 #define TERM_READ_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "term/types.h"

@@ -4,7 +4,6 @@
 #ifndef TERM_SECRET_H
 #define TERM_SECRET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define SECRET_MARK "<redacted>" /* is shown in place of a credential */

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 #include <math.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -153,7 +154,7 @@ static const char *skip_decimal(const char *p, const char *end, uint64_t max)
     uint64_t v = 0;
     for (; p < end && ascii_is_digit(*p); p++) {
         uint64_t digit = (uint64_t)(*p - '0');
-        if (__builtin_mul_overflow(v, 10u, &v) || __builtin_add_overflow(v, digit, &v))
+        if (ckd_mul(&v, v, 10u) || ckd_add(&v, v, digit))
             return NULL;
     }
     return v <= max ? p : NULL;

@@ -4,7 +4,6 @@
 #ifndef TERM_TERM_H
 #define TERM_TERM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "term/types.h"

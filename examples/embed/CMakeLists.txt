@@ -1,6 +1,6 @@
 # In the tree of dozor: the example against the library just built. Elsewhere: find_package(dozor) and dozor::dozor.
 if(NOT TARGET dozor)
-  cmake_minimum_required(VERSION 3.25)
+  cmake_minimum_required(VERSION 4.4)
   project(embed LANGUAGES C)
   find_package(dozor REQUIRED)
   add_executable(embed main.c)

@@ -1,5 +1,5 @@
 # Builds both plug-ins against an installed dozor.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(plugins LANGUAGES C)
 find_package(dozor REQUIRED)
 

@@ -21,7 +21,7 @@ struct point {
     int position;   /* in its bytecode */
 };
 
-static _Thread_local struct {
+static thread_local struct {
     enum fault fault;
     struct point target;
     struct pid driver, victim;

@@ -8,7 +8,7 @@ bad=0
 count=0
 for header in "$src"/core/*/*.h "$src"/core/*/*/*.h; do
     name=${header#"$src"/core/}
-    if ! printf '#include "%s"\n' "$name" | "$cc" -std=c11 -D_GNU_SOURCE -I"$src/core" -I"$src/core/include" "$@" \
+    if ! printf '#include "%s"\n' "$name" | "$cc" -std=c23 -D_GNU_SOURCE -I"$src/core" -I"$src/core/include" "$@" \
         -Wall -Wextra -Werror -fsyntax-only -x c -; then
         echo "core/$name does not compile alone"
         bad=1

@@ -7,7 +7,6 @@
 #ifndef ORACLE_PEER_H
 #define ORACLE_PEER_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 #include "base/buf.h"
 #include "trace.h"

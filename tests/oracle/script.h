@@ -27,7 +27,6 @@
 #ifndef ORACLE_SCRIPT_H
 #define ORACLE_SCRIPT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/buf.h"

@@ -15,7 +15,6 @@
 #ifndef ORACLE_TRACE_H
 #define ORACLE_TRACE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include "base/buf.h"
 #include "script.h"

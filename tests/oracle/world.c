@@ -16,7 +16,7 @@
 #define TASKS      1024
 #define REQUESTS   (SCRIPT_STEPS + 1)
 #define LET_GO_MAX 200
-_Static_assert(SCRIPT_STEPS + LET_GO_MAX + 8 < TRACE_STEPS, "every step has a place in the trace");
+static_assert(SCRIPT_STEPS + LET_GO_MAX + 8 < TRACE_STEPS, "every step has a place in the trace");
 #define NODE_ID "local@127.0.0.1:0"
 
 enum actor_state {

@@ -7,7 +7,8 @@ source "$(dirname "${BASH_SOURCE[0]}")/debian_root.sh"
 
 cross_build() {
   step "the cross build"
-  quietly inside sh -ec 'cd /dozor && scripts/setup --arm64 && cmake --preset arm64 && cmake --build --preset arm64'
+  quietly inside sh -ec 'cd /dozor && scripts/setup --arm64 && . deps/toolchain/path.sh
+    cmake --preset arm64 && cmake --build --preset arm64'
   ! grep -E 'warning:|CMake Warning' "$work/quiet.log" || fail "there were warnings"
 }
 

@@ -5,6 +5,7 @@
 
 source_dir="$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)"
 cache="${DOZOR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/dozor}"
+source "$source_dir/deps/toolchain/path.sh"
 
 step() { echo "== $*"; }
 

@@ -5,7 +5,6 @@
 #ifndef TESTS_FAULT_ALLOC_H
 #define TESTS_FAULT_ALLOC_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Resets the counters and cancels any scheduled failure. Blocks that have not been freed are still counted as

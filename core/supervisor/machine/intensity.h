@@ -5,7 +5,6 @@
 #ifndef SUPERVISOR_MACHINE_INTENSITY_H
 #define SUPERVISOR_MACHINE_INTENSITY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include "supervisor/machine/types.h"
 

@@ -24,7 +24,6 @@
 #define SUPERVISOR_MACHINE_MACHINE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "supervisor/machine/actions.h"

@@ -3,7 +3,6 @@
 #ifndef SUPERVISOR_MACHINE_STRATEGY_H
 #define SUPERVISOR_MACHINE_STRATEGY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #ifndef SUPERVISOR_MACHINE_TYPES_H
 #define SUPERVISOR_MACHINE_TYPES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include "term/fields.h"
 

@@ -7,7 +7,6 @@
 #define VM_CODEC_DECODE_H
 
 #include <lua.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -8,7 +8,6 @@
 #define VM_CODEC_FUNCTION_H
 
 #include <lua.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "proc/pid.h"

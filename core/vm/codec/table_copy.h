@@ -10,7 +10,6 @@
 #define VM_CODEC_TABLE_COPY_H
 
 #include <lua.h>
-#include <stdbool.h>
 #include "term/types.h"
 #include "vm/state/layout.h"
 

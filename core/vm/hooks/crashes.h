@@ -6,7 +6,6 @@
 #define VM_HOOKS_CRASHES_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include "base/buf.h"
 #include "base/log.h"

@@ -23,7 +23,6 @@
 
 #include <lauxlib.h>
 #include <lua.h>
-#include <stdbool.h>
 
 struct proc;
 struct vm;

@@ -10,7 +10,6 @@
 #define VM_HOOKS_MEMORY_H
 
 #include <lua.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/err.h"

@@ -10,7 +10,6 @@
 #define VM_LIB_UV_H
 
 #include <lua.h>
-#include <stdbool.h>
 #include "vm/state/state.h"
 
 struct vm_frame {

@@ -12,7 +12,6 @@
 #include <lj_ctype.h>
 #include <lj_gc.h>
 #include <lj_tab.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

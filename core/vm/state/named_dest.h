@@ -4,7 +4,6 @@
 #ifndef VM_STATE_NAMED_DEST_H
 #define VM_STATE_NAMED_DEST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include "proc/rt.h"
 

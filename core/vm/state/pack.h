@@ -8,7 +8,6 @@
 #define VM_STATE_PACK_H
 
 #include <lua.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/slab.h"

@@ -5,7 +5,6 @@
 #define VM_STATE_RESTRICTIONS_H
 
 #include <lua.h>
-#include <stdbool.h>
 
 /* Limits how much machine code the state keeps. Returns false if the system forbids generating any; the
  * state then always uses the interpreter. */

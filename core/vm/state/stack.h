@@ -8,7 +8,6 @@
 #define VM_STATE_STACK_H
 
 #include <lua.h>
-#include <stdbool.h>
 #include "base/assert.h"
 #include "vm/state/layout.h"
 

@@ -6,7 +6,6 @@
 #define VM_STATE_TRACEBACK_H
 
 #include <lauxlib.h>
-#include <stdbool.h>
 
 /* True if the function is one of dozor's own. `ar` must have the fields of lua_getinfo option "S". */
 bool traceback_is_ours(const lua_Debug *ar);

@@ -75,7 +75,7 @@ static void on_term(int number)
 }
 
 /* Creates an orphan, waits until the orphan is reaped, and asks the parent process to send a signal. */
-static _Noreturn void be_the_program(void)
+[[noreturn]] static void be_the_program(void)
 {
     int ends[2];
     pid_t orphan = 0;

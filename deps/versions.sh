@@ -32,14 +32,14 @@ glibc=2.28
 # Packages of conda-forge, as GROUP SHA-256 PATH. The binaries go into the archive. A toolchain is gcc_impl, binutils_impl and
 # sysroot with all their dependencies. Nothing else is installed. packaging/README.md explains how to update these lines.
 conda_files="
-binaries-amd64 e3b7bb287d1685b15781a6d9e3408d6ddaff23f5a1d0d6c0140619dd3950fe72 linux-64/libgcc-15.2.0-he0feb66_20.conda
+binaries-amd64 e031634c3a928f9594eba868bc46ef5230d6571a364a0c63215b06c4563bfcea linux-64/libgcc-16.2.0-ha9f2e26_7.conda
 binaries-amd64 67761d0206f84140047a367eaf9befe03a7e157a29ee25aee0047b40801cc6b6 linux-64/libuv-1.52.1-h280c20c_1.conda
 binaries-amd64 eb8a0db0aa570124f7d2a93d7c7f596e3390df5e047818d873baad32985fc736 linux-64/libzlib-1.3.2-h25fd6f3_3.conda
 binaries-amd64 9c1533f1cf784f0e250919c0c9762d0b0e6bc727a79290ffb7cea1ceca1d038c linux-64/openssl-3.6.5-h781a0a9_0.conda
 binaries-amd64 b928c30ddcb0e3f544c6eade8352737e6e610e263276b90232db6a578ef899d8 noarch/tzdata-2026c-h151e31d_0.conda
 binaries-amd64 16080a1c7724f7d25727cdc23c7658e0cec2db52448c1dc0c33467ee2c6e1c62 linux-64/zlib-1.3.2-h25fd6f3_3.conda
 
-binaries-arm64 43df385bedc1cab11993c4369e1f3b04b4ca5d0ea16cba6a0e7f18dbc129fcc9 linux-aarch64/libgcc-15.2.0-h8acb6b2_18.conda
+binaries-arm64 eae7a3449d5a3b5351c5427137c076cc3fc826645c7bfc42dc10772b783826f1 linux-aarch64/libgcc-16.2.0-h205dda4_7.conda
 binaries-arm64 52f4bc6e340bde53bfe38e45f6cb1080a2d5f8891da9a647087f7cc6a6edfc22 linux-aarch64/libuv-1.52.1-h80f16a2_1.conda
 binaries-arm64 76efa6cc9d7e6f5ee3bbca0939f64054af2bdfb3c3632531f8e633cf6c2ea41e linux-aarch64/libzlib-1.3.2-hdc9db2a_3.conda
 binaries-arm64 238136f1df197ecd89bafd728a34d0642176f3170423d13d8276746d675a9485 linux-aarch64/openssl-3.6.5-he6ad1d5_0.conda
@@ -47,16 +47,16 @@ binaries-arm64 b928c30ddcb0e3f544c6eade8352737e6e610e263276b90232db6a578ef899d8 
 binaries-arm64 3f3c296477cf26474660942f4d8ec104a8eee2cb1abc7c5bfec9ac1102c66451 linux-aarch64/zlib-1.3.2-hdc9db2a_3.conda
 
 toolchain-amd64 1dd3fffd892081df9726d7eb7e0dea6198962ba775bd88842135a4ddb4deb3c9 linux-64/_openmp_mutex-4.5-20_gnu.conda
-toolchain-amd64 0a7d405064f53b9d91d92515f1460f7906ee5e8523f3cd8973430e81219f4917 linux-64/binutils_impl_linux-64-2.45.1-default_hfdba357_102.conda
-toolchain-amd64 2c0b2870210cfc7e8561676844f4bd3884b345c19100e1da84cbfb4994d8f104 linux-64/gcc_impl_linux-64-15.2.0-ha6850e4_19.conda
+toolchain-amd64 98f9ddc6dc5d56a824b7eaea5bab6ad4bb47642288fc70d6b1b4024ac39d5595 linux-64/binutils_impl_linux-64-2.46.1-default_hfdba357_103.conda
+toolchain-amd64 14acaa661e4c4ef6c65606612b8b08f8f079c6a9e6da3ffcb77056685c675651 linux-64/gcc_impl_linux-64-16.2.0-h9891192_7.conda
 toolchain-amd64 41557eeadf641de6aeae49486cef30d02a6912d8da98585d687894afd65b356a noarch/kernel-headers_linux-64-4.18.0-he073ed8_9.conda
-toolchain-amd64 3d584956604909ff5df353767f3a2a2f60e07d070b328d109f30ac40cd62df6c linux-64/ld_impl_linux-64-2.45.1-default_hbd61a6d_102.conda
+toolchain-amd64 901649b1edbe841fd4ee7e2d491a05184ed540eb01cdae506872f344babc1d28 linux-64/ld_impl_linux-64-2.46.1-default_hbd61a6d_103.conda
 toolchain-amd64 e031634c3a928f9594eba868bc46ef5230d6571a364a0c63215b06c4563bfcea linux-64/libgcc-16.2.0-ha9f2e26_7.conda
-toolchain-amd64 38a557eba305468ac1f90ac85e50d8defd76141cb0b8a43b2fc1aca71dd5d5f2 noarch/libgcc-devel_linux-64-15.2.0-hcc6f6b0_119.conda
+toolchain-amd64 f1e7465f6b53f89b325e441c30ad7b19407b051eca556b6d0386ec05513b8e76 noarch/libgcc-devel_linux-64-16.2.0-he3ce08f_107.conda
 toolchain-amd64 92a0bb350c7be6a4eedcb4e111c60aefd176018e6b1c009a6e025dbe9bbcd758 linux-64/libgomp-16.2.0-he0feb66_7.conda
-toolchain-amd64 7a58892a52739ce4c0f7109de9e91b4353104748eb04fc6441d88e8af444ba99 linux-64/libsanitizer-15.2.0-h90f66d4_19.conda
+toolchain-amd64 e383569c331239308a8663facb76208fc0e141131ff3d17c1c2e50f34716a5a9 linux-64/libsanitizer-16.2.0-h3048135_7.conda
 toolchain-amd64 fa7018298629fc429971fffd6ecba3d27a7b02e4e890d6a93ea01ffebe8cb745 linux-64/libstdcxx-16.2.0-h934c35e_7.conda
-toolchain-amd64 a2385f3611d5cd25378f9cf2367183320731709c067ddd08d43330d3170f15b8 noarch/libstdcxx-devel_linux-64-15.2.0-hd446a21_119.conda
+toolchain-amd64 ebbad84bdebd8a9964020d74dcce0f211f1431878c66326f6115dcb59e4c3469 noarch/libstdcxx-devel_linux-64-16.2.0-h86e191b_107.conda
 toolchain-amd64 eb8a0db0aa570124f7d2a93d7c7f596e3390df5e047818d873baad32985fc736 linux-64/libzlib-1.3.2-h25fd6f3_3.conda
 toolchain-amd64 c47299fe37aebb0fcf674b3be588e67e4afb86225be4b0d452c7eb75c086b851 noarch/sysroot_linux-64-2.28-h4ee821c_9.conda
 toolchain-amd64 b928c30ddcb0e3f544c6eade8352737e6e610e263276b90232db6a578ef899d8 noarch/tzdata-2026c-h151e31d_0.conda

@@ -6,8 +6,8 @@
 declare -A tool_version=([clang-format]=14 [stylua]=2.5.2 [lua-language-server]=3.17.1)
 declare -A tool_source=(
   [clang-format]="Debian 12's package clang-format"
-  [clang-tidy]="Debian 12's package clang-tidy"
-  [eslint]="npm's packages eslint@9 and globals@16"
+  [clang-tidy-22]="Debian's package clang-tidy-22"
+  [eslint]="npm's packages eslint@10, @eslint/js@10 and globals@17"
   [stylua]="https://github.com/JohnnyMorganz/StyLua/releases"
   [lua-language-server]="https://github.com/LuaLS/lua-language-server/releases"
   [luacheck]="Debian's package lua-check"

@@ -22,9 +22,9 @@ jobs:
           - job: bench
             packages: python3 openssl
           - job: fuzz
-            packages: clang libclang-rt-dev
+            packages: clang-22 libclang-rt-22-dev
           - job: tidy
-            packages: clang-tidy
+            packages: clang-tidy-22
           - job: cluster
             packages: patroni python3-etcd etcd-server
           - job: documents

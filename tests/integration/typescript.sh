@@ -5,7 +5,7 @@ dozor="$(realpath "$1")"
 shop="$(cd "$(dirname "${BASH_SOURCE[0]}")/../../examples/tickets" && pwd)"
 modules="${DOZOR_CACHE:-$HOME/.cache/dozor}/npm/node_modules"
 command -v node >/dev/null || { echo "skipped: there is no node"; exit 77; }
-for package in typescript openapi-typescript openapi-fetch; do
+for package in typescript typescript-7 openapi-typescript openapi-fetch; do
   [ -d "$modules/$package" ] || { echo "skipped: there is no $modules/$package"; exit 77; }
 done
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
@@ -34,8 +34,9 @@ for (;;) {
 console.log("paid");
 END
 
-compile() { # compile CODE FILE...
-  run "$1" node_modules/.bin/tsc --strict --skipLibCheck --target es2022 --module nodenext "${@:2}"
+# The package `typescript` is the older version that openapi-typescript needs.
+check_types() { # check_types CODE FILE...
+  run "$1" node_modules/typescript-7/bin/tsc --noEmit --strict --skipLibCheck --target esnext --module nodenext "${@:2}"
 }
 
 a_generated_client_buys_a_ticket() {
@@ -45,16 +46,16 @@ a_generated_client_buys_a_ticket() {
   run 0 "$dozor" openapi api "$shop/main.lua"
   cp out.log shop.json
   run 0 node_modules/.bin/openapi-typescript shop.json -o shop.d.ts
-  compile 0 client.mts
+  check_types 0 client.mts
   wait_until 60 says shop ADMIN= || fail "the shop does not start"
-  run 0 node client.mjs "http://127.0.0.1:$port"
+  run 0 node client.mts "http://127.0.0.1:$port"
   expect out "refused: seats"
   expect out paid
 }
 
 tsc_finds_a_misspelt_field_and_a_misspelt_path() {
   sed 's/seats: 2/saets: 2/; s|/payment|/paymnet|' client.mts >typos.mts
-  compile 2 --noEmit typos.mts
+  check_types 2 typos.mts
   expect out saets
   expect out paymnet
 }

@@ -15,7 +15,7 @@ NODE_PATH = os.pathsep.join([str(SIDES), os.environ.get("NODE_PATH", ""), "/usr/
 # For each rival: its variable, its program, the arguments that print its version, and the lowest major version.
 RIVALS = {
     "erlang": ("OTP", "erl", ["-noshell", "-eval", "io:put_chars(erlang:system_info(otp_release)), halt()."], 27),
-    "node": ("NODE", "node", ["-p", "process.versions.node"], 24),
+    "node": ("NODE", "node", ["-p", "process.versions.node"], 26),
     "nginx": ("NGINX", "nginx", None, 0),
     "sqlite3": ("SQLITE3", "sqlite3", [":memory:", "SELECT sqlite_version()"], 3),
 }

@@ -40,7 +40,10 @@ jobs:
       - name: Install Debian's tools
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends ca-certificates clang-format curl git lua-check npm shellcheck unzip
+          apt-get install -y --no-install-recommends ca-certificates clang-format curl git lua-check shellcheck unzip
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - name: Install StyLua and lua-language-server
         working-directory: /tmp
         run: |

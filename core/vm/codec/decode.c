@@ -7,6 +7,7 @@
 #include <lj_str.h>
 #include <lj_tab.h>
 #include <lualib.h> /* for ctype_loadffi */
+#include <math.h>
 #include <string.h>
 
 #include "base/err.h"
@@ -229,7 +230,7 @@ static inline bool number(const struct value *v, tvalue *out)
     else if (v->type == TERM_UINT)
         *out = tvalue_of_number((double)v->as.uinteger);
     else if (v->type == TERM_FLOAT)
-        *out = v->as.number == v->as.number ? tvalue_of_number(v->as.number) : TVALUE_NAN;
+        *out = isnan(v->as.number) ? TVALUE_NAN : tvalue_of_number(v->as.number);
     return v->type == TERM_INT || v->type == TERM_UINT || v->type == TERM_FLOAT;
 }
 

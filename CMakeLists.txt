@@ -46,7 +46,8 @@ if(CMAKE_CROSSCOMPILING)
 endif()
 if(CMAKE_C_COMPILER_VERSION VERSION_LESS "${oldest_${CMAKE_C_COMPILER_ID}}")
   message(FATAL_ERROR "dozor needs GCC ${oldest_GNU} or Clang ${oldest_Clang}, but ${CMAKE_C_COMPILER} has the version "
-    "${CMAKE_C_COMPILER_VERSION}. Delete ${CMAKE_BINARY_DIR}, and see \"Building with CMake\" in docs/start/installing.md.")
+    "${CMAKE_C_COMPILER_VERSION}. Delete ${CMAKE_BINARY_DIR}, unset CC if it names that compiler, "
+    "and see \"Building with CMake\" in docs/start/installing.md.")
 endif()
 
 # Hardening, and a build id. These options precede deps/*.cmake, so that they also apply to the libraries built there.

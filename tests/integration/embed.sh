@@ -438,7 +438,7 @@ the_cmake_package_builds_plugins_that_do_not_link_the_library() {
 list_tests() { "$(dirname "$cmake")/ctest" --show-only --test-dir "$@" | sed -nE 's/^ *Test +#[0-9]+: //p'; }
 
 cmake_without_options_optimises_and_selects_the_first_tier() {
-  run 0 env -u CMAKE_BUILD_TYPE "$cmake" -S "$source" -B "$work/plain"
+  run 0 env -u CMAKE_BUILD_TYPE "$cmake" -S "$source" -B "$work/plain" -DCMAKE_C_COMPILER="$cc"
   grep -q -- '-O3 .*core/cli/main\.c' "$work/plain/compile_commands.json" || fail "the program is not optimised"
   list_tests "$work/plain" >"$work/selected"
 
@@ -448,7 +448,8 @@ cmake_without_options_optimises_and_selects_the_first_tier() {
 }
 
 pkg_config_finds_install_directories_at_any_depth() {
-  run 0 "$cmake" -G Ninja -S "$source" -B "$work/deep" -DDOZOR_TESTS=OFF -DCMAKE_INSTALL_PREFIX=/usr -DCMAKE_INSTALL_LIBDIR=lib/some/where
+  run 0 "$cmake" -G Ninja -S "$source" -B "$work/deep" -DCMAKE_C_COMPILER="$cc" -DDOZOR_TESTS=OFF \
+    -DCMAKE_INSTALL_PREFIX=/usr -DCMAKE_INSTALL_LIBDIR=lib/some/where
   mkdir -p "$work/moved/lib/some/where/pkgconfig" "$work/moved/include"
   cp "$(find "$work/deep" -name dozor.pc)" "$work/moved/lib/some/where/pkgconfig"
   export PKG_CONFIG_PATH="$work/moved/lib/some/where/pkgconfig"

@@ -1,6 +1,8 @@
-# Hundreds of programs are linked here: mold, where it is installed, takes a tenth of the time.
-find_program(MOLD mold)
-if(MOLD)
+# Hundreds of programs are linked here: mold, where it works, takes a tenth of the time.
+# Debian 13's cannot read the linker scripts of GCC 16.
+include(CheckLinkerFlag)
+check_linker_flag(C -fuse-ld=mold MOLD_WORKS)
+if(MOLD_WORKS)
   set(CMAKE_LINKER_TYPE MOLD)
 endif()
 

@@ -8,6 +8,7 @@ dz_layer(cli
     cli.c
     config_up.c
     fatal.c
+    large_blocks.c
     launcher.c
     node_config.c
     notify.c

@@ -5,9 +5,11 @@
 #ifndef CLI_LARGE_BLOCKS_H
 #define CLI_LARGE_BLOCKS_H
 
-#include <malloc.h>
-
 #define LARGE_BLOCK_BYTES (32 << 20) /* the most that glibc accepts as M_MMAP_THRESHOLD */
+
+/* Makes large_blocks_keep do nothing if the environment sets one of malloc's thresholds. Call it before any
+ * thread can change the environment. */
+void large_blocks_read_environment(void);
 
 /* If the start is to be fast, call it after the host has started. The host's large tables then come from fresh
  * mappings, which calloc need not clear, and whose unused pages take no memory.
@@ -17,12 +19,6 @@
  * these two settings is one word, which `free` itself changes without a lock, in any thread, whenever it adjusts
  * the thresholds. They only choose where a block comes from, and when free memory is returned, so a stale value
  * costs nothing but time. */
-static inline void large_blocks_keep(void)
-{
-#ifdef __GLIBC__
-    mallopt(M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES);
-    mallopt(M_TRIM_THRESHOLD, LARGE_BLOCK_BYTES);
-#endif
-}
+void large_blocks_keep(void);
 
 #endif

@@ -136,6 +136,7 @@ int main(int argc, char **argv)
 {
     startup();
     fatal_install();
+    large_blocks_read_environment();
 
     long files = sysconf(_SC_OPEN_MAX);
     if (files >= 0 && files < MIN_OPEN_FILES)

@@ -50,8 +50,9 @@ set(CPACK_DEBIAN_PACKAGE_SECTION interpreters)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS ON)
 set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS_POLICY ">=")
-set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_SOURCE_DIR}/triggers)
-set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
+# The copy has the mode 644 that Debian requires. CPack's STRICT_PERMISSION would make this file executable.
+configure_file(triggers triggers COPYONLY NO_SOURCE_PERMISSIONS)
+set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_BINARY_DIR}/triggers)
 # These are loaded on first use, so shlibdeps does not see them. Debian 13 renamed libcurl4.
 # It also moved zones such as US/Eastern, which saved alarms may name, to tzdata-legacy. Debian 12 has no such package, so the
 # alternative holds there, until an upgrade of the system installs it.

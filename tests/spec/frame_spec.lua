@@ -41,6 +41,7 @@ describe("a frame", function()
       return collectgarbage "count"
     end
     local function transfer(decode) decode(bytes_of(("x"):rep(16 * 1024 * 1024))) end
+    jit.off(transfer) -- a trace would keep the string as a constant
     local before = used_kib()
     for _, decode in ipairs { frame.decode, frame.values } do
       transfer(decode)

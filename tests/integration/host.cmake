@@ -92,7 +92,7 @@ target_include_directories(accounts_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/in
 dz_test(integration/plugin LABELS first_tier COMMAND bash ${here}/plugin.sh ${dozor} $<TARGET_FILE:accounts_plugin>)
 
 dz_test(example/pipeline_reload LABELS first_tier COMMAND bash ${here}/pipeline.sh ${dozor})
-dz_test(example/documents LABELS first_tier release_only COST 30 COMMAND bash ${here}/documents.sh ${dozor})
+dz_test(example/documents LABELS release_only COST 30 COMMAND bash ${here}/documents.sh ${dozor})
 
 add_library(factory_parser MODULE ${PROJECT_SOURCE_DIR}/examples/factory/parser.c)
 target_include_directories(factory_parser PRIVATE ${PROJECT_SOURCE_DIR}/core/include)

@@ -33,8 +33,12 @@ endforeach()
 dz_simulated_spec(supervisor LABELS tsan OPTIONS --workers 8 --log-level off)
 
 # What core/vm provides to Lua code. The tests that need C are in tests/unit/vm.
-foreach(spec environment frame image json schema crypto errors exit spawn calls waits primitives)
+foreach(spec environment errors exit spawn calls waits primitives)
   dz_simulated_spec(${spec})
+endforeach()
+# These compute without ever waiting, which can exceed the default limit of a turn under a sanitizer.
+foreach(spec frame image json schema crypto)
+  dz_simulated_spec(${spec} OPTIONS --max-turn-ms 60000 --log-level off)
 endforeach()
 
 dz_spec(finalisers LABELS tsan OPTIONS --store memory --workers 8 --max-turn-ms 60000 --log-level off)

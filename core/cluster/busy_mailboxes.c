@@ -50,7 +50,7 @@ static void send_length(struct busy_mailboxes *b, struct made *a, uint32_t lengt
     a->length = length;
     a->sent_ms = now_ms;
     uint64_t peer = routes_get(b->routes, a->node);
-    if (!peer || routes_version(b->routes, a->node) < BUSY_VERSION)
+    if (!peer)
         return;
 
     const struct slot *slot = table_find(&b->rt->table, a->receiver);

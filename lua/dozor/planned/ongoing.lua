@@ -3,7 +3,7 @@
 ---
 --- A command that restarts children registers with the process "@operations" of every node. That process runs
 --- only while such a command does, and leaves the time of its end in a setting, so no check has to wait. A
---- node that is too old or too slow is left out.
+--- node that is too slow is left out.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"

@@ -3,7 +3,6 @@
 local command = require "support.command"
 local core = require "dozor.core"
 local dozor = require "dozor"
-local pool_renewal = require "dozor.pool.renewal"
 local queries = require "dozor.inspect.queries"
 local reports = require "dozor.health.report"
 local test = require "dozor.test"
@@ -224,22 +223,9 @@ test("a pool that stops during restart --members stops the old and the new membe
   test.equal({ exit_code, cleaned_up }, { 1, 3 })
 end)
 
-test("restart --members refuses other children, --fresh, and a pool of an older node", function()
+test("restart --members refuses other children, and --fresh", function()
   local function refusal(...) return select(2, pcall(command, "restart", "--members", ...)).message end
   local _, path = start(1, {})
   expect(refusal(path, "--fresh"), "cannot be combined")
   expect(refusal(path:match "^[^/]+"), "not a running child with the behaviour pool")
-
-  local function old_handle_call(msg)
-    assert(msg[true] == "pool.stats", "an older pool would pass this to a member")
-    return { size = 1, free = 1, queued = 0, restarts = 0 }
-  end
-  local old_pool = dozor.spawn { init = function() return {} end, handle_call = old_handle_call }
-  test.equal(pool_renewal.is_supported(old_pool), false)
-
-  local is_supported = pool_renewal.is_supported
-  pool_renewal.is_supported = function() return is_supported(old_pool) end
-  local message = refusal(path)
-  pool_renewal.is_supported = is_supported
-  expect(message, "too old")
 end)

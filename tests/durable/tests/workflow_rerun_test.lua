@@ -1,8 +1,6 @@
 --- workflow_rerun_test.lua - `retry { from = step }`.
 
-local client = require "dozor.cli.client"
 local command = require "support.command"
-local commands = require "dozor.control.commands"
 local dozor = require "dozor"
 local test = require "dozor.test"
 local W = require "workflows"
@@ -172,17 +170,6 @@ test("the new run outlives the failed run's history", function()
   dozor.sleep(3600000)
   W.signal "go"
   test.equal(W.ended().workflow.result, "kept")
-end)
-
-test("--from is sent as a part of the command's name, so that an older node refuses it", function()
-  local function name_sent(options)
-    for _, known in ipairs(commands) do
-      if known.name == "workflows" then
-        return client.pack({ command = known, options = options, words = { "retry", "orders" } }):match "^%Z*"
-      end
-    end
-  end
-  test.equal({ name_sent { from = "convert" }, name_sent { failed = true } }, { "workflows --from", "workflows" })
 end)
 
 test("the commands advise --from, and apply it", function()

@@ -1,5 +1,4 @@
 #include "world.h"
-#include "net/hello.h"
 
 #define LIMIT 4000u
 
@@ -20,10 +19,9 @@ static void set_length(struct scene *s, uint32_t length)
         table_give_back(s->slot, 1);
 }
 
-static void begin(struct scene *s, uint16_t version, uint32_t length)
+static void begin(struct scene *s, uint32_t length)
 {
     world_init(&s->w, 2);
-    s->w.net.version = version;
     world_mesh(&s->w);
 
     struct actor *receiver = host_actor(&s->w, 1, 'B');
@@ -59,7 +57,7 @@ static void length_is_announced_while_the_mailbox_is_more_than_half_full(void **
 {
     struct scene s;
     (void)state;
-    begin(&s, NET_VERSION_NEWEST, 3000);
+    begin(&s, 3000);
     assert_int_equal(announced(&s), 3000);
 
     set_length(&s, 2500);
@@ -76,7 +74,7 @@ static void announcement_is_renewed_until_the_receiver_is_stuck(void **state)
 {
     struct scene s;
     (void)state;
-    begin(&s, NET_VERSION_NEWEST, 3000);
+    begin(&s, 3000);
     world_run(&s.w, MAILBOX_STUCK_MS - 100);
     assert_int_equal(announced(&s), 3000);
 
@@ -94,7 +92,7 @@ static void announcement_expires_without_its_renewals(void **state)
 {
     struct scene s;
     (void)state;
-    begin(&s, NET_VERSION_NEWEST, 3000);
+    begin(&s, 3000);
     mem_net_mute(&s.w.net, 0, 1, true);
     world_run(&s.w, 400);
     assert_int_equal(announced(&s), 3000);
@@ -105,22 +103,11 @@ static void announcement_expires_without_its_renewals(void **state)
     end(&s);
 }
 
-static void peer_with_an_older_protocol_gets_no_announcement(void **state)
-{
-    struct scene s;
-    (void)state;
-    begin(&s, BUSY_VERSION - 1, 3000);
-    world_run(&s.w, 200);
-    assert_int_equal(announced(&s), 0);
-    host_expect(&s.w, 0, "");
-    end(&s);
-}
-
 static void each_further_waiting_node_may_overdraw_half_of_the_limit(void **state)
 {
     struct scene s;
     (void)state;
-    begin(&s, NET_VERSION_NEWEST, 3000);
+    begin(&s, 3000);
     struct busy_mailboxes *busy = &s.w.hosts[1].cluster->router.busy;
     assert_int_equal(busy_mailboxes_announce(busy, 0, s.receiver, table_key(s.receiver)), 1);
 
@@ -136,7 +123,7 @@ static void malformed_announcement_is_refused(void **state)
     static const uint8_t too_short[] = {0x92, 1, 1}, negative[] = {0x94, 1, 1, 0xff, 0};
     struct scene s;
     (void)state;
-    begin(&s, NET_VERSION_NEWEST, 0);
+    begin(&s, 0);
 
     struct busy_mailboxes *busy = &s.w.hosts[0].cluster->router.busy;
     assert_int_equal(busy_mailboxes_receive(busy, s.receiver.node, too_short, sizeof too_short), ERR_FORMAT);
@@ -151,7 +138,6 @@ int main(void)
         cmocka_unit_test(length_is_announced_while_the_mailbox_is_more_than_half_full),
         cmocka_unit_test(announcement_is_renewed_until_the_receiver_is_stuck),
         cmocka_unit_test(announcement_expires_without_its_renewals),
-        cmocka_unit_test(peer_with_an_older_protocol_gets_no_announcement),
         cmocka_unit_test(each_further_waiting_node_may_overdraw_half_of_the_limit),
         cmocka_unit_test(malformed_announcement_is_refused),
     };

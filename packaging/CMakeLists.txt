@@ -57,6 +57,6 @@ set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_BINARY_DIR}/triggers)
 # It also moved zones such as US/Eastern, which saved alarms may name, to tzdata-legacy. Debian 12 has no such package, so the
 # alternative holds there, until an upgrade of the system installs it.
 set(CPACK_DEBIAN_PACKAGE_DEPENDS
-  "libsqlite3-0 (>= 3.35), libcurl4t64 | libcurl4 (>= 7.68), ca-certificates, tzdata, tzdata-legacy | base-files (<< 13)")
+  "libsqlite3-0 (>= 3.35), libcurl4t64 | libcurl4 (>= 7.88), ca-certificates, tzdata, tzdata-legacy | base-files (<< 13)")
 set(CPACK_DEBIAN_PACKAGE_RECOMMENDS "libpq5, lua-socket, lua-sec")
 include(CPack)

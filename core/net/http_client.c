@@ -2,8 +2,7 @@
  * finished transfer, and the client's thread frees a cancelled one. */
 #include "net/http_client.h"
 
-#define CURL_DISABLE_TYPECHECK   /* the type-checking macros do not work with function pointers */
-#define CURL_DISABLE_DEPRECATION /* the replacement for the option PROTOCOLS needs 7.85 */
+#define CURL_DISABLE_TYPECHECK /* the type-checking macros do not work with function pointers */
 #include <arpa/inet.h>
 #include <curl/curl.h>
 #include <dlfcn.h>
@@ -33,28 +32,8 @@
 #define IDLE_SOCKET    (UINT64_C(1) << 32) /* marks an idle socket in the data of an epoll event */
 
 /* The library that is loaded may be older or newer than the headers, so its version is checked at run time. */
-#define OLDEST_VERSION          0x074400 /* 7.68 */
-#define PREREQ_VERSION          0x075000 /* 7.80 has CURLOPT_PREREQFUNCTION */
-#define QUICK_EXIT_VERSION      0x075700 /* 7.87 has CURLOPT_QUICK_EXIT, and caches the CA bundle */
+#define OLDEST_VERSION          0x075800 /* 7.88 */
 #define NULL_IS_DEFAULT_VERSION 0x081500 /* 8.21 takes a CA path of NULL to mean its built-in path */
-
-#if LIBCURL_VERSION_NUM < 0x074d00
-#define CURLE_SSL_CLIENTCERT 98
-#endif
-#if LIBCURL_VERSION_NUM < PREREQ_VERSION
-#define CURLOPT_PREREQFUNCTION (CURLOPTTYPE_FUNCTIONPOINT + 312)
-#define CURLOPT_PREREQDATA     (CURLOPTTYPE_OBJECTPOINT + 313)
-#define CURL_PREREQFUNC_OK     0
-#define CURL_PREREQFUNC_ABORT  1
-#endif
-#if LIBCURL_VERSION_NUM < 0x075400
-#define CURLINFO_CAINFO (CURLINFO_STRING + 61)
-#define CURLINFO_CAPATH (CURLINFO_STRING + 62)
-#endif
-#if LIBCURL_VERSION_NUM < QUICK_EXIT_VERSION
-#define CURLOPT_QUICK_EXIT   (CURLOPTTYPE_LONG + 322)
-#define CURL_WRITEFUNC_ERROR 0xFFFFFFFF
-#endif
 
 #define FUNCTIONS(X)                                                                                         \
     X(global_init)                                                                                           \
@@ -78,7 +57,7 @@ struct libcurl {
 #define POINTER(name) typeof(curl_##name) *name;
     FUNCTIONS(POINTER)
 #undef POINTER
-    unsigned version; /* in the form of LIBCURL_VERSION_NUM */
+    unsigned version; /* such as 0x075800 for 7.88 */
     /* Functions of the OpenSSL that libcurl uses. They are NULL if libcurl uses another TLS library. */
     int (*ssl_pending)(const void *ssl);
     int (*ssl_load_verify_locations)(void *ssl_ctx, const char *file, const char *directory);
@@ -106,7 +85,6 @@ enum stage {
     STAGE_LOOKUP,     /* libcurl is looking for an idle connection, or resolving the host's name */
     STAGE_CONNECTING, /* libcurl is opening a new connection */
     STAGE_REJECTED,   /* an idle connection was unusable, so nothing was sent and the transfer starts again */
-    STAGE_ABANDONED,  /* the transfer was cancelled, and is freed when its lookup ends */
     STAGE_HEAD,       /* the request is being sent, or its response is awaited */
     STAGE_BODY,       /* the final response's headers are complete */
 };
@@ -311,8 +289,6 @@ static bool is_idempotent(const char *method)
  * processed it. */
 static bool may_send(struct http_transfer *t)
 {
-    if (t->stage == STAGE_ABANDONED)
-        return false;
     if (t->stage == STAGE_LOOKUP || t->stage == STAGE_CONNECTING || is_idempotent(t->request.method))
         return true;
 
@@ -455,14 +431,13 @@ static const char *find_ca_bundle(void)
 
 /* libcurl may be built with both a CA bundle and a CA directory, and a certificate may be in only one of
  * them. Parsing the bundle takes 40 ms, and libcurl caches the result only if it has no directory. The
- * directory is therefore given directly to OpenSSL. Before 7.87 and from 8.21 on, libcurl still parses the
- * bundle for each connection. */
+ * directory is therefore given directly to OpenSSL. From 8.21 on, libcurl still parses the bundle for each
+ * connection. */
 static CURLcode set_system_trust(const struct libcurl *curl, struct http_transfer *t)
 {
     CURLcode err = CURLE_OK;
     const char *bundle = NULL, *directory = NULL;
-    if (curl->easy_getinfo(t->easy, CURLINFO_CAINFO, &bundle) != CURLE_OK)
-        return CURLE_OK; /* before 7.84, libcurl does not report its paths */
+    curl->easy_getinfo(t->easy, CURLINFO_CAINFO, &bundle);
     curl->easy_getinfo(t->easy, CURLINFO_CAPATH, &directory);
 
     if (!bundle && !directory) /* the release archive's libcurl, which is built for no particular system */
@@ -513,10 +488,9 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
     SET(PRIVATE, t);
     SET(ERRORBUFFER, t->curl_message);
     SET(NOSIGNAL, 1L);
-    if (curl->version >= QUICK_EXIT_VERSION)
-        SET(QUICK_EXIT, 1L); /* see cancel */
+    SET(QUICK_EXIT, 1L); /* otherwise cancelling a transfer would wait for its name server */
 
-    SET(PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
+    SET(PROTOCOLS_STR, "http,https");
     SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1); /* cancelling a request then closes its connection */
     SET(ACCEPT_ENCODING, curl->codecs.accepted);
     SET(HTTP_CONTENT_DECODING, 0L); /* see http_coding.h */
@@ -533,13 +507,8 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
     SET(OPENSOCKETDATA, t);
     SET(CLOSESOCKETFUNCTION, on_close);
     SET(CLOSESOCKETDATA, t->client);
-
-    if (curl->version >= PREREQ_VERSION) {
-        SET(PREREQFUNCTION, on_connected);
-        SET(PREREQDATA, t);
-    } else {
-        SET(FORBID_REUSE, 1L); /* only on_connected makes it safe to reuse a connection */
-    }
+    SET(PREREQFUNCTION, on_connected);
+    SET(PREREQDATA, t);
 
     if (t->request.public_only)
         SET(PROXY, ""); /* a proxy would resolve the name itself */
@@ -617,15 +586,8 @@ static void free_transfer(struct http_transfer *t)
     mem_free(t);
 }
 
-/* Without CURLOPT_QUICK_EXIT, removing a transfer waits for its name server, which would delay all the other
- * transfers. Such a transfer keeps running instead, until may_send stops it. */
 static void cancel(struct http_client *c, struct http_transfer *t)
 {
-    if (t->easy && t->stage == STAGE_LOOKUP && c->curl.version < QUICK_EXIT_VERSION) {
-        t->stage = STAGE_ABANDONED;
-        return;
-    }
-
     stop(c, t);
     free_transfer(t);
 }
@@ -752,7 +714,7 @@ static void load(struct http_client *c)
     const curl_version_info_data *info = c->curl.version_info(CURLVERSION_FIRST);
     c->curl.version = info->version_num;
     if (info->version_num < OLDEST_VERSION)
-        snprintf(c->load_error, sizeof c->load_error, "dozor needs libcurl 7.68 or later, but found %s",
+        snprintf(c->load_error, sizeof c->load_error, "dozor needs libcurl 7.88 or later, but found %s",
                  info->version);
 
     if (info->ssl_version && strncmp(info->ssl_version, "OpenSSL/", 8) == 0)
@@ -802,8 +764,6 @@ static void drive_transfers(struct http_client *c, curl_socket_t fd, int what)
         struct http_transfer *t = (void *)private;
         if (t->stage == STAGE_REJECTED)
             start_again(c, t);
-        else if (t->stage == STAGE_ABANDONED)
-            cancel(c, t);
         else
             finish(c, t, done->data.result);
     }
@@ -884,9 +844,7 @@ static void *run(void *arg)
     for (enum queue_state queue; (queue = serve_queue(c)) != QUEUE_CLOSED;)
         serve_sockets(c, queue == QUEUE_EMPTY);
 
-    /* Freeing an abandoned transfer would make the shutdown wait for the name server, so it is leaked. */
-    if (c->running == 0)
-        close_multi(c);
+    close_multi(c);
     return NULL;
 }
 

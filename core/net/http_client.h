@@ -42,8 +42,7 @@ struct http_result {
 };
 
 int http_client_new(struct http_client **out);
-/* Closes all connections and joins the thread. Precondition: all transfers have been deleted. With a libcurl
- * older than 7.87, the connections and their memory are leaked if a name lookup is still running. */
+/* Closes all connections and joins the thread. Precondition: all transfers have been deleted. */
 void http_client_delete(struct http_client *c);
 
 /* Copies the request. `finished` must not block or call any function declared in this header. */

@@ -100,7 +100,7 @@ describe("the system's certificates", function()
     end
 
     shell "openssl rehash /etc/ssl/certs"
-    if peers.has_libcurl(7, 84) and not peers.has_libcurl(8, 21) then -- the other versions require the bundle
+    if not peers.has_libcurl(8, 21) then -- later versions require the bundle
       request_linked()
     end
     shell(("cp %s/bundled.crt /etc/ssl/certs/ca-certificates.crt"):format(folder))

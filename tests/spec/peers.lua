@@ -123,9 +123,9 @@ function M.has_ca_directory()
   ffi.cdef "void *curl_easy_init(void); int curl_easy_getinfo(void *, int, ...); void curl_easy_cleanup(void *);"
   local libcurl, CURLINFO_CAPATH = ffi.load "libcurl.so.4", 0x100000 + 62
   local easy, path = libcurl.curl_easy_init(), ffi.new "const char *[1]"
-  local err = libcurl.curl_easy_getinfo(easy, CURLINFO_CAPATH, path)
+  libcurl.curl_easy_getinfo(easy, CURLINFO_CAPATH, path)
   libcurl.curl_easy_cleanup(easy)
-  return err ~= 0 or path[0] ~= nil -- before 7.84, libcurl does not report the directory
+  return path[0] ~= nil
 end
 
 --- Starts a Redis server. Redis cannot let the kernel pick a port, so it gets a port that is bound here but not listening.

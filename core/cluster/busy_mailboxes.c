@@ -11,18 +11,16 @@
 
 struct made {
     struct list all;
-    struct pid receiver;
     uint32_t node;
     uint64_t id;
-    uint32_t length; /* in the latest frame, which was sent at sent_ms */
+    struct pid to;
+    uint32_t name_id;
+    struct busy sent; /* as in the latest frame, which was sent at sent_ms */
     uint64_t sent_ms;
-    uint32_t taken; /* the receiver's count when it last made progress, at progress_ms */
-    uint64_t progress_ms;
 };
 
 struct received {
-    uint32_t length;
-    bool is_nearly_full;
+    struct busy busy;
     uint64_t until_ms;
 };
 
@@ -44,63 +42,78 @@ void busy_mailboxes_fini(struct busy_mailboxes *b)
 
 /* --- this node's mailboxes --- */
 
-/* A length of 0 withdraws the announcement. */
-static void send_length(struct busy_mailboxes *b, struct made *a, uint32_t length, uint64_t now_ms)
+/* Sets `waiting_nodes` of a process to the number of its announcements. */
+static void count_waiting_nodes(struct busy_mailboxes *b, struct pid receiver)
 {
-    a->length = length;
-    a->sent_ms = now_ms;
+    struct slot *slot = table_find(&b->rt->table, receiver);
+    if (!slot)
+        return;
+
+    uint32_t count = 0;
+    for (struct list *at = b->made.next; at != &b->made; at = at->next)
+        count += table_key(list_entry(at, struct made, all)->sent.receiver) == table_key(receiver);
+    atomic_store_explicit(&slot->waiting_nodes, count, memory_order_relaxed); /* relaxed: only a hint */
+}
+
+/* A length of 0 withdraws the announcement. */
+static void send_frame(struct busy_mailboxes *b, const struct made *a)
+{
     uint64_t peer = routes_get(b->routes, a->node);
     if (!peer)
         return;
 
-    const struct slot *slot = table_find(&b->rt->table, a->receiver);
+    const struct slot *slot = table_find(&b->rt->table, a->sent.receiver);
+    uint32_t awaited,
+        waiting_slot = slot ? table_follow_waits(&b->rt->table, slot, 0, &awaited)->index : TABLE_MAX;
+
     struct frame_out f;
     frame_begin(&f, CLUSTER_BUSY);
     build_array(&f.build, 4);
     build_uint(&f.build, a->id >> 32);
     build_uint(&f.build, (uint32_t)a->id);
-    build_uint(&f.build, length);
-    build_uint(&f.build, slot && table_is_nearly_full(slot));
+    build_uint(&f.build, a->sent.length);
+    build_uint(&f.build, a->sent.is_nearly_full ? waiting_slot : 0);
     frame_send_urgent(&f, b->routes, peer);
 }
 
-uint32_t busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, struct pid receiver, uint64_t id)
+/* Examines the destination again, and sends a frame if the result has changed, or if a renewal is due. */
+static void renew(struct busy_mailboxes *b, struct made *a, uint64_t now_ms)
 {
-    uint32_t others = 0;
-    bool is_announced = false;
-    for (struct list *at = b->made.next; at != &b->made; at = at->next) {
-        const struct made *a = list_entry(at, struct made, all);
-        is_announced = is_announced || (a->node == node && a->id == id);
-        others += a->node != node && a->receiver.slot == receiver.slot;
+    struct busy before = a->sent;
+    a->sent = busy_examine(b->rt, a->to, a->name_id);
+    if (table_key(a->sent.receiver) != table_key(before.receiver)) {
+        count_waiting_nodes(b, before.receiver);
+        count_waiting_nodes(b, a->sent.receiver);
     }
 
-    const struct slot *slot = table_find(&b->rt->table, receiver);
-    struct made *a = slot && !is_announced ? mem_alloc(sizeof *a) : NULL;
-    if (!a)
-        return others;
-
-    uint64_t now_ms = env_now_ms(b->rt->env);
-    *a = (struct made){
-        .receiver = receiver, .node = node, .id = id, .taken = table_taken(slot), .progress_ms = now_ms};
-    list_push_back(&b->made, &a->all);
-    send_length(b, a, table_messages(slot), now_ms);
-    b->routes->wake(b->routes->ctx, b->system);
-    return others;
+    if (a->sent.length != before.length || now_ms - a->sent_ms >= RENEW_MS) {
+        a->sent_ms = now_ms;
+        send_frame(b, a);
+    }
 }
 
-/* Also detects a stuck receiver, which the senders on another node cannot see. A receiver that crawls stays
- * announced until it has either caught up or become stuck. */
-static bool is_still_busy(struct slot *slot, struct made *a, uint64_t now_ms)
+void busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, uint64_t id, struct pid to,
+                             uint32_t name_id)
 {
-    bool crawls = table_crawls(slot, a->taken, now_ms - a->progress_ms);
-    if (table_taken(slot) != a->taken && !crawls) {
-        a->taken = table_taken(slot);
-        a->progress_ms = now_ms;
-    } else if (now_ms - a->progress_ms >= MAILBOX_STUCK_MS) {
-        table_set_stuck(slot);
-        return false;
+    struct made *a = NULL;
+    for (struct list *at = b->made.next; !a && at != &b->made; at = at->next) {
+        struct made *other = list_entry(at, struct made, all);
+        a = other->node == node && other->id == id ? other : NULL;
     }
-    return crawls || table_is_busy(slot);
+    if (a && pid_eq(a->to, to))
+        return;
+
+    if (!a && (a = mem_alloc(sizeof *a)) != NULL) {
+        *a = (struct made){.node = node, .id = id};
+        list_push_back(&b->made, &a->all);
+    }
+    if (!a)
+        return;
+
+    a->to = to;
+    a->name_id = name_id;
+    renew(b, a, env_now_ms(b->rt->env));
+    b->routes->wake(b->routes->ctx, b->system);
 }
 
 static void renew_made(struct busy_mailboxes *b, uint64_t now_ms)
@@ -109,12 +122,8 @@ static void renew_made(struct busy_mailboxes *b, uint64_t now_ms)
         struct made *a = list_entry(at, struct made, all);
         next = at->next;
 
-        struct slot *slot = table_find(&b->rt->table, a->receiver);
-        uint32_t length = slot && is_still_busy(slot, a, now_ms) ? table_messages(slot) : 0;
-        if (length != a->length || now_ms - a->sent_ms >= RENEW_MS)
-            send_length(b, a, length, now_ms);
-
-        if (length == 0) {
+        renew(b, a, now_ms);
+        if (a->sent.length == 0) {
             list_remove(at);
             mem_free(a);
         }
@@ -124,11 +133,11 @@ static void renew_made(struct busy_mailboxes *b, uint64_t now_ms)
 /* --- the mailboxes of other nodes --- */
 
 /* A length of 0 removes the entry. */
-static void set_received(struct busy_mailboxes *b, uint64_t key, uint32_t length, bool is_nearly_full)
+static void set_received(struct busy_mailboxes *b, uint64_t key, struct busy busy)
 {
-    struct received *entry = length ? mem_alloc(sizeof *entry) : NULL;
+    struct received *entry = busy.length ? mem_alloc(sizeof *entry) : NULL;
     if (entry)
-        *entry = (struct received){length, is_nearly_full, env_now_ms(b->rt->env) + VALID_MS};
+        *entry = (struct received){busy, env_now_ms(b->rt->env) + VALID_MS};
 
     pthread_rwlock_wrlock(&b->lock);
     mem_free(map_remove(&b->received, key));
@@ -143,26 +152,25 @@ static void set_received(struct busy_mailboxes *b, uint64_t key, uint32_t length
 int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_t *body, size_t len)
 {
     struct read r;
-    uint64_t high, low, length, is_nearly_full;
+    uint64_t high, low, length, slot;
     read_init(&r, body, len);
     if (term_check(body, len, 0) || frame_read_array(&r, 4) || read_uint(&r, &high) || read_uint(&r, &low) ||
-        read_uint(&r, &length) || read_uint(&r, &is_nearly_full) || (high | low | length) > UINT32_MAX)
+        read_uint(&r, &length) || read_uint(&r, &slot) || (high | low | length | slot) > UINT32_MAX)
         return ERR_FORMAT;
 
     uint64_t key = busy_mailboxes_key(&b->rt->nodes, node, high << 32 | low);
-    set_received(b, key, (uint32_t)length, is_nearly_full != 0);
+    struct pid receiver = {.node = node, .slot = (uint32_t)slot};
+    set_received(b, key, (struct busy){(uint32_t)length, slot != 0, slot ? receiver : PID_NONE});
     return 0;
 }
 
-uint32_t busy_mailboxes_length(struct busy_mailboxes *b, uint64_t key, bool *is_nearly_full)
+struct busy busy_mailboxes_find(struct busy_mailboxes *b, uint64_t key)
 {
     pthread_rwlock_rdlock(&b->lock);
     const struct received *entry = map_get(&b->received, key);
-    uint32_t length = entry ? entry->length : 0;
-    if (is_nearly_full)
-        *is_nearly_full = entry && entry->is_nearly_full;
+    struct busy busy = entry ? entry->busy : (struct busy){};
     pthread_rwlock_unlock(&b->lock);
-    return length;
+    return busy;
 }
 
 static void expire_received(struct busy_mailboxes *b, uint64_t now_ms)
@@ -172,7 +180,7 @@ static void expire_received(struct busy_mailboxes *b, uint64_t now_ms)
     for (uint32_t it = 0; map_next(&b->received, &it, &key, &value);) {
         const struct received *entry = value;
         if (now_ms >= entry->until_ms)
-            set_received(b, key, 0, false);
+            set_received(b, key, (struct busy){});
     }
 }
 

@@ -1,14 +1,16 @@
-/* busy_mailboxes.h - back-pressure between nodes. A node announces a busy mailbox (table_is_busy) to each node
+/* busy_mailboxes.h - back-pressure between nodes. A node announces a busy mailbox (proc/busy.h) to each node
  * that sends to it, and that node's senders then pause (vm/process/pressure.h). The link keeps running, so
  * other processes are not delayed.
- * Owns:    the announcements that this node has made, those that it has received, and rt.busy_remote_count.
- * Threads: any for busy_mailboxes_length, and the system thread for the rest.
+ * Owns:    the announcements that this node has made, those that it has received, rt.busy_remote_count,
+ *          and the field `waiting_nodes` of each slot.
+ * Threads: any for busy_mailboxes_find, and the system thread for the rest.
  * Fails:   an announcement is lost if memory runs out. A full mailbox then drops messages as usual. */
 #ifndef CLUSTER_BUSY_MAILBOXES_H
 #define CLUSTER_BUSY_MAILBOXES_H
 
 #include "base/hash.h"
 #include "cluster/routes.h"
+#include "proc/busy.h"
 
 struct busy_mailboxes {
     struct rt *rt;
@@ -35,14 +37,16 @@ static inline uint64_t busy_mailboxes_key(const struct nodes *nodes, uint32_t no
     return hash_mix(hash_mix(id) + nodes_resolve(nodes, node));
 }
 
-/* Announces a busy process to `node`, which has sent it a message under `id`. Returns the number of other
- * announcements of that process to other nodes. */
-uint32_t busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, struct pid receiver, uint64_t id);
+/* Announces a busy destination to `node`, which has sent it a message under `id`. `to` and `name_id` are as in
+ * busy_examine, so the announcement of a name passes from its owner to its vacancy, and on to the next owner. */
+void busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, uint64_t id, struct pid to,
+                             uint32_t name_id);
 /* Handles the body of a CLUSTER_BUSY frame from `node`. Errors: ERR_FORMAT. */
 int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_t *body, size_t len);
-/* Returns the number of messages in a busy mailbox on another node, or 0 if the mailbox is not busy. Sets
- * *is_nearly_full as table_is_nearly_full would there, unless that pointer is NULL. */
-uint32_t busy_mailboxes_length(struct busy_mailboxes *b, uint64_t key, bool *is_nearly_full);
+/* Returns what another node has announced about a destination. The result has a `receiver` only if the mailbox is
+ * nearly full, and that pid has no generation. If the receiver waits for other processes of its node, the pid is
+ * that of the last of them, because that process is the one that may be calling a sender. */
+struct busy busy_mailboxes_find(struct busy_mailboxes *b, uint64_t key);
 
 /* Renews, withdraws and expires announcements. busy_mailboxes_next returns the time of the next tick. */
 void busy_mailboxes_tick(struct busy_mailboxes *b, uint64_t now_ms);

@@ -15,6 +15,7 @@
 #include "cluster/cluster.h"
 #include "host/events.h"
 #include "host/service.h"
+#include "proc/busy.h"
 #include "proc/send.h"
 #include "proc/tracer.h"
 #include "serve/connection.h"
@@ -31,7 +32,6 @@
 #define RESTART_MS        1000u /* the pause before a failed resident process starts again */
 #define EXIT_INTERRUPTED  130
 #define JOIN_MIN_MS       2000u       /* the least time that the workers get to stop */
-#define STALLED_READER_MS 4000u       /* an exiting host gives up a reader that takes nothing for this long */
 #define LOG_END_MS        200u        /* how long an exiting host waits for its log to be written */
 #define OVERFLOW_EVERY_NS 1000000000u /* minimum interval between mailbox_overflow events */
 
@@ -1068,9 +1068,8 @@ static uint64_t shutdown_left_ms(const struct host *host)
 static void flush_output(struct host *host)
 {
     if (host->log_to.queue)
-        line_queue_wait_for_lane(host->log_to.queue, LANE_HOST, shutdown_left_ms(host), STALLED_READER_MS);
-    line_queue_wait_for_lane(host->vm_shared.output, LANE_PROGRAMS, shutdown_left_ms(host),
-                             STALLED_READER_MS);
+        line_queue_wait_for_lane(host->log_to.queue, LANE_HOST, shutdown_left_ms(host), BUSY_SLOW_MS);
+    line_queue_wait_for_lane(host->vm_shared.output, LANE_PROGRAMS, shutdown_left_ms(host), BUSY_SLOW_MS);
     if (!line_queue_wait(host->vm_shared.output, LOG_END_MS))
         log_warn(&host->log, "the last output was dropped, because its reader is too slow", NULL);
 }

@@ -235,14 +235,22 @@ uint32_t names_vacate(struct names *n, const struct slot *slot, struct pid pid, 
  * mailbox had already reserved room for the message, so the limits are not checked again. */
 static int queue_in_vacancy(struct vacancy *v, struct msg **take, bool was_accepted)
 {
-    uint64_t load = v->load + LOAD_MESSAGE + (*take)->len;
-    if (!was_accepted && (load > v->limit || (load & LOAD_BYTES) > (v->limit & LOAD_BYTES))) {
-        v->has_dropped |= (*take)->kind != MSG_CALL;
+    struct msg *m = *take;
+    bool is_one_way = m->kind != MSG_CALL;
+
+    /* The node of a sender is told to wait for a long vacancy, but may have filled its link by then. */
+    bool may_overdraw = is_one_way && (m->flags & MSG_WIRE) && table_is_long(v->load);
+    uint64_t limit = may_overdraw ? table_overdrawn_limit(v->limit, 1) : v->limit;
+    uint64_t load = v->load + LOAD_MESSAGE + m->len;
+    if (!was_accepted && (load > limit || (load & LOAD_BYTES) > (limit & LOAD_BYTES))) {
+        v->has_dropped |= is_one_way;
         return ERR_OVERLOADED;
     }
 
+    if (is_one_way)
+        m->flags |= MSG_ADMITTED;
     v->load = load;
-    mailbox_push(was_accepted ? &v->earlier : &v->later, *take);
+    mailbox_push(was_accepted ? &v->earlier : &v->later, m);
     *take = NULL;
     return OK;
 }
@@ -266,6 +274,18 @@ int names_redirect(struct names *n, struct msg **take)
         m->to = name->pid;
     pthread_mutex_unlock(&n->lock);
     return err;
+}
+
+bool names_read_vacancy(struct names *n, uint32_t id, uint64_t *load, uint64_t *limit, struct pid *owner)
+{
+    pthread_mutex_lock(&n->lock);
+    const struct name *name = map_get(&n->by_id, id);
+    const struct vacancy *v = name ? name->vacancy : NULL;
+    *load = v ? v->load : 0;
+    *limit = v ? v->limit : 0;
+    *owner = name ? name->pid : PID_NONE;
+    pthread_mutex_unlock(&n->lock);
+    return v != NULL;
 }
 
 static bool mark_abandoned(struct mailbox *queue, const struct msg *signal)

@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-#define CRAWL_MS 500u /* a process crawls if it needs longer than this for each message */
+#define LONGEST_CHAIN 16 /* of the waits that table_follow_waits follows; they may form a cycle */
 
 static uint64_t load_of(uint64_t messages, uint64_t bytes)
 {
@@ -86,7 +86,8 @@ int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t nod
     atomic_store_explicit(&s->load_local, 0, memory_order_relaxed);
     atomic_store_explicit(&s->dropped, 0, memory_order_relaxed);
     atomic_store_explicit(&s->taken, 0, memory_order_relaxed);
-    atomic_store_explicit(&s->resumes_at, 0, memory_order_relaxed);
+    atomic_store_explicit(&s->pace, (struct pace){}, memory_order_relaxed);
+    atomic_store_explicit(&s->waiting_nodes, 0, memory_order_relaxed);
     table_set_awaited(s, 0);
     atomic_store_explicit(&s->named, 0, memory_order_relaxed);
     atomic_store_explicit(&s->rank, rank, memory_order_relaxed);
@@ -212,17 +213,21 @@ void table_give_back(struct slot *s, uint32_t bytes)
     table_count_progress(s);
 }
 
+uint64_t table_overdrawn_limit(uint64_t limit, uint32_t links)
+{
+    uint64_t messages = limit / LOAD_MESSAGE + (uint64_t)links * (MAILBOX_MAX_MESSAGES / 2);
+    uint64_t bytes = (limit & LOAD_BYTES) + (uint64_t)links * (MAILBOX_MAX_BYTES / 8);
+
+    /* These bounds keep the packed counters from overflowing. */
+    uint64_t most_messages = LOAD_OWNER / LOAD_MESSAGE / 2, most_bytes = LOAD_BYTES / 2;
+    return (messages < most_messages ? messages : most_messages) * LOAD_MESSAGE +
+           (bytes < most_bytes ? bytes : most_bytes);
+}
+
 bool table_overdraw_room(struct slot *s, uint32_t gen, uint32_t bytes, uint32_t links)
 {
-    uint64_t limit = atomic_load_explicit(&s->limit, memory_order_relaxed);
-    uint64_t max_messages = limit / LOAD_MESSAGE * (2 + links) / 2;
-    uint64_t max_bytes = (limit & LOAD_BYTES) * (8 + links) / 8;
-
-    /* The second test of each pair keeps the packed counters from overflowing. */
-    uint64_t messages = table_messages(s), total_bytes = table_bytes(s) + bytes;
-    if (messages >= max_messages || messages >= LOAD_OWNER / LOAD_MESSAGE / 2)
-        return false;
-    if (total_bytes > max_bytes || total_bytes > LOAD_BYTES / 2)
+    uint64_t limit = table_overdrawn_limit(atomic_load_explicit(&s->limit, memory_order_relaxed), links);
+    if (table_messages(s) >= limit / LOAD_MESSAGE || table_bytes(s) + bytes > (limit & LOAD_BYTES))
         return false;
 
     uint64_t reservation = load_of(1, bytes);
@@ -232,40 +237,16 @@ bool table_overdraw_room(struct slot *s, uint32_t gen, uint32_t bytes, uint32_t 
     return true;
 }
 
-static bool is_stuck(const struct slot *s)
+const struct slot *table_follow_waits(const struct table *t, const struct slot *s, uint32_t wanted,
+                                      uint32_t *awaited)
 {
-    uint32_t left = atomic_load_explicit(&s->resumes_at, memory_order_relaxed) - table_taken(s);
-    return left > 0 && left <= MAILBOX_LONG_MESSAGES;
-}
-
-bool table_is_busy(const struct slot *s)
-{
-    uint64_t load = table_load(s), messages = load / LOAD_MESSAGE, bytes = load & LOAD_BYTES;
-    if (messages <= MAILBOX_LONG_MESSAGES && bytes <= MAILBOX_LONG_BYTES)
-        return false;
-
-    uint64_t limit = atomic_load_explicit(&s->limit, memory_order_relaxed);
-    bool is_half_full = messages > limit / LOAD_MESSAGE / 2 || bytes > (limit & LOAD_BYTES) / 2;
-    return is_half_full && !is_stuck(s);
-}
-
-bool table_is_nearly_full(const struct slot *s)
-{
-    uint64_t limit = atomic_load_explicit(&s->limit, memory_order_relaxed);
-    return table_messages(s) > limit / LOAD_MESSAGE / 4 * 3 || table_bytes(s) > (limit & LOAD_BYTES) / 4 * 3;
-}
-
-bool table_crawls(const struct slot *s, uint32_t taken, uint64_t ms)
-{
-    bool is_slow = table_taken(s) - taken < ms / CRAWL_MS;
-    return is_slow && table_messages(s) > MAILBOX_LONG_MESSAGES && !is_stuck(s);
-}
-
-void table_set_stuck(struct slot *s)
-{
-    uint32_t waiting = table_messages(s);
-    uint32_t count = waiting < MAILBOX_LONG_MESSAGES ? waiting : MAILBOX_LONG_MESSAGES;
-    atomic_store_explicit(&s->resumes_at, table_taken(s) + count, memory_order_relaxed);
+    for (int i = 0;; i++) {
+        *awaited = atomic_load_explicit(&s->awaited, memory_order_relaxed);
+        const struct slot *next = table_slot(t, *awaited % AWAITED_IN_PAUSE);
+        if (!next || next->index == wanted || i == LONGEST_CHAIN)
+            return s;
+        s = next;
+    }
 }
 
 bool table_next(const struct table *t, uint32_t *index, struct pid *pid)

@@ -17,7 +17,6 @@
 /* A mailbox is long if it exceeds either of these. Senders never pause for a shorter one. */
 #define MAILBOX_LONG_MESSAGES 1000u
 #define MAILBOX_LONG_BYTES    (64u << 20)
-#define MAILBOX_STUCK_MS      4000u /* a process that takes nothing, or crawls, for this long is stuck */
 
 struct proc;
 struct work_owner;
@@ -29,6 +28,14 @@ enum rank {
     /* Runs no user code, and is exempt from the user's limits. Its failure is logged, and it is restarted. */
     RANK_SERVICE,
     RANK_ESSENTIAL, /* ignores kills, stops and links. If it fails, the host stops instead of restarting it */
+};
+
+/* What senders have seen of a receiver's progress (busy.c). It is small enough for one atomic access. */
+struct pace {
+    uint64_t is_known : 1;
+    uint64_t taken : 16;     /* the low bits of slot.taken */
+    uint64_t moved_ms : 39;  /* when that value was first seen; the field lasts for 17 years of uptime */
+    uint64_t slow_ticks : 8; /* for how long the receiver had been slow by then */
 };
 
 struct slot {
@@ -49,13 +56,12 @@ struct slot {
     _Atomic uint8_t rank;     /* enum rank */
     _Atomic uint8_t killed;   /* a KILL has been posted to the process's thread */
     _Atomic uint8_t ending;   /* the process is certain to exit, or has been sent a KILL */
-    /* This field and the next two are hints for back-pressure (vm/process/pressure.h). `taken` measures
-     * progress: it grows when the process dequeues a message, and when the process itself pauses as a
-     * sender. */
+    /* This field and the next two are hints for back-pressure (busy.h). `taken` measures progress: it grows
+     * when the process dequeues a message, and when the process itself pauses as a sender. */
     _Atomic uint32_t taken;
-    /* A stuck process is not busy again until `taken` reaches this value; see table_set_stuck. */
-    _Atomic uint32_t resumes_at;
-    /* The slot index of the process that this process has called or is pausing for, or 0. */
+    _Atomic struct pace pace;
+    /* The slot index of the process that this process has called or is pausing for, or 0. A pause also sets
+     * AWAITED_IN_PAUSE. */
     _Atomic uint32_t awaited;
     /* A busy thread does not read its inbox, so the sender of a STOP or a REQ_HAND_OVER records the message
      * in the next two flags. handover.c uses them to detect a missed save. */
@@ -64,6 +70,8 @@ struct slot {
     /* A call by name has arrived during `init` or `terminate`. Only the process's own thread uses this. */
     bool was_called_by_name;
     _Atomic uint8_t has_cleanup; /* see table_set_has_cleanup */
+    /* The number of other nodes that have been told to wait for this mailbox; see table_overdraw_room. */
+    _Atomic uint32_t waiting_nodes;
     /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
     _Atomic uint64_t parent;
     /* See work.h. Both are zero in a free slot. */
@@ -73,7 +81,8 @@ struct slot {
     _Atomic(struct work_owner *) owner;
 };
 
-#define PARENT_REMOTE 1ull
+#define PARENT_REMOTE    1ull
+#define AWAITED_IN_PAUSE TABLE_MAX
 /* A load value packs a byte count (the low 36 bits) and a message count (the next 24 bits). In slot.load, the
  * top four bits are a tag derived from the generation. With that tag, a sender can detect that the slot has
  * been reused for another process. */
@@ -267,9 +276,10 @@ static inline void table_give_back_local(struct slot *s, uint32_t bytes)
     table_count_progress(s);
 }
 
-/* Like table_reserve_room for a mailbox that is full, but the message was already under way when its node was
- * told to wait. For each of `links`, the mailbox may exceed its limit by the fraction that a full link is of
- * the default limit. */
+/* Returns `limit`, raised by as many sends and casts as `links` full links can have under way. */
+uint64_t table_overdrawn_limit(uint64_t limit, uint32_t links);
+/* Like table_reserve_room for a mailbox that is full, but with table_overdrawn_limit. When a node is told to wait,
+ * it may already have filled its link, and the mailbox must take those messages, however low its limit is. */
 bool table_overdraw_room(struct slot *s, uint32_t gen, uint32_t bytes, uint32_t links);
 
 /* The following functions are for back-pressure. Any thread may call them, and the results are only hints. */
@@ -278,16 +288,14 @@ static inline uint32_t table_taken(const struct slot *s)
 {
     return atomic_load_explicit(&s->taken, memory_order_relaxed);
 }
-/* True if senders should pause: the mailbox is long and more than half full, and the process is not stuck. A
- * pause can make a sender miss a deadline, so it is reserved for a mailbox that is in danger of overflowing. */
-bool table_is_busy(const struct slot *s);
-/* True if the mailbox is more than three quarters full. Its senders then pause for as long as it takes. */
-bool table_is_nearly_full(const struct slot *s);
-/* True if the mailbox has many messages, and the process has taken fewer than two a second in the last `ms`.
- * `taken` is its count at the beginning of that time. False for a process that is already stuck. */
-bool table_crawls(const struct slot *s, uint32_t taken, uint64_t ms);
-/* Marks the process as stuck, until it has taken the messages that are waiting now, or MAILBOX_LONG_MESSAGES. */
-void table_set_stuck(struct slot *s);
+static inline bool table_is_long(uint64_t load)
+{
+    return load / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES || (load & LOAD_BYTES) > MAILBOX_LONG_BYTES;
+}
+/* Follows the calls and pauses in which `s` waits for other processes of this host. Returns the process that waits
+ * for the slot `wanted`, or else the last process of that chain. *awaited receives that process's `awaited`. */
+const struct slot *table_follow_waits(const struct table *t, const struct slot *s, uint32_t wanted,
+                                      uint32_t *awaited);
 
 /* Iterates over the pids of all live, visible processes in slot order. Set *index to 0 before the first call.
  * Returns false after the last process. */

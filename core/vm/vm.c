@@ -210,6 +210,10 @@ static void boot(lua_State *L, struct vm *vm)
     lua_setfield(L, -2, "worker_count");
     lua_pushnumber(L, (lua_Number)vm->shared->memory_mb);
     lua_setfield(L, -2, "worker_memory_mb");
+    lua_pushinteger(L, BUSY_SLOW_MS);
+    lua_setfield(L, -2, "slow_ms");
+    lua_pushinteger(L, BUSY_STUCK_MS);
+    lua_setfield(L, -2, "stuck_ms");
     lua_pushstring(L, vm->shared->script_dir);
     lua_setfield(L, -2, "script_dir");
 

@@ -5,6 +5,7 @@ local dozor = require "dozor"
 local is_simulated = require("dozor.core").simulated
 
 local LIMIT, CASTS, WAIT_MS = 8000, 30000, 60000
+local NEARLY_FULL = LIMIT * 3 / 4
 
 local function consumer(options, name)
   return dozor.spawn("consumer", { options }, { own_worker = true, mailbox_limit = LIMIT, name = name })
@@ -101,7 +102,7 @@ describe("a slow receiver loses nothing", function()
   end, WAIT_MS)
 end)
 
-it("a stuck receiver causes one pause, and is protected again when it works", function()
+it("a stuck receiver causes one pause while its mailbox has room, and is protected again when it works", function()
   local me = dozor.self()
   local gate = dozor.spawn(function()
     local call = dozor.receive()
@@ -111,22 +112,42 @@ it("a stuck receiver causes one pause, and is protected again when it works", fu
   local pid = consumer { gate = gate, per_ms = 100 }
   flood(pid, 1)
   equal(dozor.receive(WAIT_MS), "stuck")
-  local took_ms = flood(pid, LIMIT - 1)
+  local took_ms = flood(pid, NEARLY_FULL)
   truthy(took_ms >= 3990 and (took_ms < 4200 or not is_simulated), took_ms .. " ms")
 
   dozor.send(gate, "open")
-  equal(dozor.call(pid, "count", WAIT_MS), LIMIT)
+  equal(dozor.call(pid, "count", WAIT_MS), 1 + NEARLY_FULL)
   flood(pid)
-  equal(finish(pid), LIMIT + CASTS)
+  equal(finish(pid), 1 + NEARLY_FULL + CASTS)
 end, WAIT_MS)
+
+describe("a slow receiver", function()
+  if not is_simulated then return end
+
+  it("does not set its sender's pace until its mailbox is nearly full", function()
+    local pid = consumer { wait_ms = 1000 }
+    truthy(flood(pid, NEARLY_FULL) < 6000)
+    truthy(flood(pid, 20) > 10000)
+    dozor.kill(pid)
+  end, WAIT_MS)
+
+  for _, wait_ms in ipairs { 5000, 14000 } do
+    it(("that needs %d ms for each large message loses none"):format(wait_ms), function()
+      local pid = consumer { wait_ms = wait_ms, waits = 25 }
+      flood(pid, 75, ("x"):rep(2 ^ 22))
+      equal(finish(pid), 75)
+    end, 60 * WAIT_MS)
+  end
+end)
 
 describe("a stuck receiver", function()
   if not is_simulated then return end
 
-  it("is one that takes fewer than two of many messages a second", function()
-    local pid = consumer { wait_ms = 1000 }
-    truthy(flood(pid, LIMIT - 1) < 6000)
-    dozor.kill(pid)
+  it("holds up its sender for 15 s in all, and then loses what exceeds its limit", function()
+    local pid = consumer { wait_ms = 30000, waits = 1 }
+    local took_ms = flood(pid, 2 * LIMIT)
+    truthy(took_ms >= 15000 and took_ms < 15200, took_ms .. " ms")
+    equal(finish(pid), 1 + LIMIT)
   end, WAIT_MS)
 
   it("is protected again once it has taken the few large messages that were waiting", function()
@@ -182,6 +203,21 @@ describe("a sender does not pause", function()
     took_ms = took_ms + flood(pid, 10)
     truthy(took_ms < 50 or not is_simulated, took_ms .. " ms")
     equal(finish(pid), 2 * CASTS + 10)
+  end, WAIT_MS)
+
+  it("in init, until the mailbox is nearly full", function()
+    local pid = dozor.spawn("consumer", { { wait_ms = 10, waits = 200 } }, { own_worker = true, mailbox_limit = LIMIT })
+    local took_ms
+    dozor.behaviors.register("spec_loader", {
+      init = function()
+        took_ms = flood(pid, NEARLY_FULL)
+        flood(pid, LIMIT)
+        return {}
+      end,
+    })
+    dozor.stop(dozor.spawn("spec_loader", {}, { timeout_ms = WAIT_MS }))
+    truthy(took_ms < 50 or not is_simulated, took_ms .. " ms")
+    equal(finish(pid), NEARLY_FULL + LIMIT)
   end, WAIT_MS)
 
   it("for a receiver that is calling it", function()

@@ -305,6 +305,22 @@ static void build_wait(struct build *b, const struct nodes *nodes, const struct 
     build_kbool(b, "calls_address", is_calling(co) && co->calls_address);
 }
 
+/* A pause has fields of its own, because an older node cannot describe a new value of `waits_for`. */
+static void build_pause(struct build *b, struct rt *rt, const struct co *co)
+{
+    static const char *const kinds[] = {NULL, "local", "remote", "router"};
+    const struct pause *pause = is_waiting(co) ? &co->pause : &(struct pause){};
+    struct pid receiver = pause->to;
+    if (pause->kind == PAUSE_LOCAL)
+        receiver = busy_examine(rt, pause->to, pause->name_id).receiver;
+
+    /* The placeholder of a name on another node has no generation. */
+    bool is_remote_name = pause->kind == PAUSE_REMOTE && receiver.gen == 0;
+    build_kstring(b, "pause", kinds[pause->kind]);
+    build_kpid(b, "receiver", &rt->nodes, pause->kind == PAUSE_NONE || is_remote_name ? PID_NONE : receiver);
+    build_kstring(b, "receiver_node", is_remote_name ? nodes_get(&rt->nodes, receiver.node)->id : NULL);
+}
+
 static void build_exit_reason(struct build *b, const struct proc *p)
 {
     char text[256];
@@ -335,6 +351,7 @@ static void build_activity(struct build *b, struct rt *rt, struct proc *p, const
     build_kbool(b, "is_helper", p->role & ROLE_HELPER);
     build_exit_reason(b, p);
     build_wait(b, &rt->nodes, co);
+    build_pause(b, rt, co);
     build_kstring(b, "progress",
                   read_call(&rt->nodes, request, &call) ? progress_of(&rt->nodes, p, call) : NULL);
     build_close_map(b, map);

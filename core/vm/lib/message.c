@@ -214,9 +214,10 @@ static int one_way_local(lua_State *L, struct vm *vm, struct slot *slot, struct 
     return pressure_after_send(L, vm, slot);
 }
 
-static bool begin_pause(lua_State *L, struct vm *vm, struct pid to, const struct named_dest *n)
+static bool begin_pause(lua_State *L, struct vm *vm, struct pid to, const struct named_dest *n,
+                        uint32_t name_id)
 {
-    return vm->running && lua_isyieldable(L) && pressure_begin_pause(vm, to, n);
+    return vm->running && lua_isyieldable(L) && pressure_begin_pause(vm, to, n, name_id);
 }
 
 /* Gives way after a message that was sent straight to the process of an address. */
@@ -225,7 +226,12 @@ static int after_addressed(lua_State *L, struct vm *vm, struct pid receiver)
     struct slot *slot = rt_slot(vm->shared->rt, receiver);
     if (slot)
         return pressure_after_send(L, vm, slot);
-    if (pressure_has_busy_remote(vm) && begin_pause(L, vm, receiver, NULL))
+
+    /* The message has come back from a process that has exited. The router must run to close the route. */
+    if (nodes_is_self(&vm->shared->rt->nodes, receiver.node) && vm->running)
+        return wait_hand_over(L, vm);
+
+    if (pressure_has_busy_remote(vm) && begin_pause(L, vm, receiver, NULL, 0))
         return wait_park(L);
     return wait_after_send(L, vm, receiver);
 }
@@ -233,8 +239,8 @@ static int after_addressed(lua_State *L, struct vm *vm, struct pid receiver)
 /* Gives way after a message that was sent to the router. `receiver` is PID_NONE if the address has no process. */
 static int after_routed(lua_State *L, struct vm *vm, struct pid receiver)
 {
-    if ((!pid_is_none(receiver) && begin_pause(L, vm, receiver, NULL)) ||
-        begin_pause(L, vm, vm->router, NULL))
+    if ((!pid_is_none(receiver) && begin_pause(L, vm, receiver, NULL, 0)) ||
+        begin_pause(L, vm, vm->router, NULL, 0))
         return wait_park(L);
 
     /* The router learns that it is busy only when it reads its mailbox. */
@@ -350,7 +356,7 @@ static int one_way(lua_State *L, enum msg_kind kind)
         return lua_error(L);
     }
 
-    if (pressure_has_busy_remote(vm) && begin_pause(L, vm, to, remote ? &n : NULL))
+    if ((name_id || pressure_has_busy_remote(vm)) && begin_pause(L, vm, to, remote ? &n : NULL, name_id))
         return wait_park(L);
     return remote ? 0 : wait_after_send(L, vm, to);
 }

@@ -235,24 +235,24 @@ static int post(lua_State *L)
     return post_to(L, to, m, tap_is_open(vm_rt(L)) ? (uint64_t)lua_tonumber(L, 5) : 0);
 }
 
-/* busy_length(pid) -> the number of messages in the mailbox if it is busy, and this node is not stopping */
+/* busy_length(pid) -> the number of messages in the mailbox, and whether it is nearly full. Returns nothing if the
+ * mailbox is not busy, or if this node is stopping. */
 static int busy_length(lua_State *L)
 {
-    uint32_t length = pressure_busy_length(vm_state(L), vm_check_pid(L, 1));
-    if (length == 0 || rt_is_stopping(vm_rt(L)))
+    struct busy busy = pressure_examine(vm_state(L), vm_check_pid(L, 1));
+    if (busy.length == 0 || rt_is_stopping(vm_rt(L)))
         return 0;
 
-    lua_pushnumber(L, length);
-    return 1;
+    lua_pushnumber(L, busy.length);
+    lua_pushboolean(L, busy.is_nearly_full);
+    return 2;
 }
 
-/* set_router_queues(length, busy_for_ms): the router's senders pause for at most that long from now. */
+/* set_router_queues(length, is_nearly_full): the router's senders pause unless the length is 0. */
 static int set_router_queues(lua_State *L)
 {
-    struct vm *vm = vm_state(L);
-    lua_Number busy_for_ms = luaL_checknumber(L, 2);
-    vm->router_queues.length = (uint32_t)luaL_checknumber(L, 1);
-    vm->router_queues.busy_until_ms = busy_for_ms > 0 ? env_now_ms(vm_rt(L)->env) + (uint64_t)busy_for_ms : 0;
+    vm_state(L)->router_queues =
+        (struct busy){.length = (uint32_t)luaL_checknumber(L, 1), .is_nearly_full = lua_toboolean(L, 2)};
     return 0;
 }
 

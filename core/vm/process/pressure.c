@@ -3,15 +3,10 @@
 #include "cluster/busy_mailboxes.h"
 #include "vm/process/wait.h"
 
-#define NS_PER_MS      UINT64_C(1000000)
-#define FIRST_CHECK_MS 1u
-#define SHORT_PAUSE_MS 500u /* the longest pause of a process that has a deadline */
-#define LONGEST_CHAIN  16
-
-static uint32_t peek(const _Atomic uint32_t *hint)
-{
-    return atomic_load_explicit(hint, memory_order_relaxed);
-}
+#define NS_PER_MS         UINT64_C(1000000)
+#define FIRST_CHECK_MS    1u
+#define SHORT_PAUSE_MS    500u  /* the longest pause of a process that has a deadline */
+#define SEARCHED_MESSAGES 1000u /* how far a sender looks for a call of its receiver */
 
 static bool is_here(const struct vm *vm, const struct slot *s)
 {
@@ -26,56 +21,105 @@ bool pressure_has_deadline(const struct proc *p)
 
 /* --- whether a destination is busy --- */
 
-/* True if `s` is the sender, or waits for it in a chain of calls and pauses. */
-static bool depends_on(const struct vm *vm, const struct slot *s, const struct slot *sender)
-{
-    for (int i = 0; s && s != sender && i < LONGEST_CHAIN; i++)
-        s = table_slot(&vm->shared->rt->table, peek(&s->awaited));
-    return s == sender;
-}
-
-static uint64_t remote_key(const struct vm *vm, struct pid to, const struct named_dest *n)
+static struct pause pause_for(const struct vm *vm, struct pid to, const struct named_dest *n,
+                              uint32_t name_id)
 {
     const struct nodes *nodes = &vm->shared->rt->nodes;
-    if (!n)
-        return busy_mailboxes_key(nodes, to.node, busy_mailboxes_id(to, NULL, 0));
+    if (!n && nodes_is_self(nodes, to.node))
+        return (struct pause){.kind = PAUSE_LOCAL, .to = to, .name_id = name_id};
 
-    uint32_t node = named_dest_placeholder(n, nodes).node;
-    return busy_mailboxes_key(nodes, node, busy_mailboxes_id(to, n->name, n->name_len));
+    to = n ? named_dest_placeholder(n, nodes) : to;
+    uint64_t id = busy_mailboxes_id(to, n ? n->name : NULL, n ? n->name_len : 0);
+    return (struct pause){.kind = PAUSE_REMOTE, .to = to, .key = busy_mailboxes_key(nodes, to.node, id)};
 }
 
-static uint32_t remote_length(const struct vm *vm, uint64_t key, bool *is_nearly_full)
-{
-    const struct ports *ports = &vm->shared->rt->ports;
-    return pressure_has_busy_remote(vm) ? ports->busy_length(ports->remote, key, is_nearly_full) : 0;
-}
-
-static bool is_router_busy(const struct vm *vm)
-{
-    uint64_t until_ms = vm->router_queues.busy_until_ms;
-    return until_ms && until_ms > env_now_ms(vm->shared->rt->env);
-}
-
-uint32_t pressure_busy_length(const struct vm *vm, struct pid to)
+static struct busy examine(const struct vm *vm, const struct pause *pause)
 {
     struct rt *rt = vm->shared->rt;
-    if (!nodes_is_self(&rt->nodes, to.node))
-        return remote_length(vm, remote_key(vm, to, NULL), NULL);
+    if (pause->kind == PAUSE_LOCAL)
+        return busy_examine(rt, pause->to, pause->name_id);
+    if (pause->kind == PAUSE_ROUTER)
+        return vm->router_queues;
+    return pressure_has_busy_remote(vm) ? rt->ports.find_busy(rt->ports.remote, pause->key) : (struct busy){};
+}
 
-    const struct slot *slot = table_find(&rt->table, to);
-    return slot && table_is_busy(slot) ? table_messages(slot) : 0;
+struct busy pressure_examine(const struct vm *vm, struct pid to)
+{
+    struct pause pause = pause_for(vm, to, NULL, 0);
+    return examine(vm, &pause);
+}
+
+static bool is_same_slot(const struct nodes *nodes, struct pid a, struct pid b)
+{
+    return a.slot == b.slot && nodes_resolve(nodes, a.node) == nodes_resolve(nodes, b.node);
+}
+
+/* True if the sender has taken a call of `caller` without replying, or has one in its mailbox. Returns `if_unknown`
+ * if the sender has too many other messages. */
+static bool is_called_by(const struct nodes *nodes, const struct co *sender, struct pid caller,
+                         bool if_unknown)
+{
+    const struct proc *p = sender->proc;
+    const struct msg *taken = calls_next(&p->calls, NULL), *queued = mailbox_peek(&p->mail);
+    for (uint32_t i = 0; i < SEARCHED_MESSAGES && (taken || queued); i++) {
+        const struct msg *m = taken ? taken : queued;
+        if (m->kind == MSG_CALL && is_same_slot(nodes, m->from, caller))
+            return true;
+
+        if (taken)
+            taken = calls_next(&p->calls, taken);
+        else
+            queued = msg_next(queued);
+    }
+    return (taken || queued) && if_unknown;
+}
+
+/* True if the receiver cannot continue before the sender does, so that a pause would only hold up both. */
+static bool waits_for_sender(const struct vm *vm, struct pid receiver, const struct co *sender)
+{
+    const struct rt *rt = vm->shared->rt;
+    if (pid_is_none(receiver))
+        return false;
+    if (!nodes_is_self(&rt->nodes, receiver.node))
+        return is_called_by(&rt->nodes, sender, receiver, false);
+
+    uint32_t own = sender->proc->pid.slot, awaited;
+    const struct slot *waiting =
+        table_follow_waits(&rt->table, table_slot(&rt->table, receiver.slot), own, &awaited);
+    if (receiver.slot == own || awaited == (own | AWAITED_IN_PAUSE))
+        return true;
+
+    /* A caller's `awaited` stays set until that process runs again, which may be long after the reply. */
+    struct pid caller = {.node = table_node(waiting), .slot = waiting->index};
+    return awaited == own && is_called_by(&rt->nodes, sender, caller, true);
+}
+
+/* Like examine, but the length is also 0 if this particular sender should not pause. */
+static struct busy examine_for(const struct vm *vm, const struct co *co, const struct pause *pause)
+{
+    struct busy busy = examine(vm, pause);
+
+    /* A start that timed out would be repeated, and would send everything again. */
+    bool spares_start = co->phase == PHASE_INIT && !busy.is_nearly_full;
+    /* A supervisor may be waiting for this start or this stop before it starts the name's next owner. */
+    bool is_vacancy = pause->kind == PAUSE_LOCAL && pid_is_none(busy.receiver);
+    bool delays_successor = is_vacancy && (co->phase == PHASE_INIT || pressure_has_deadline(co->proc));
+
+    if (spares_start || delays_successor || waits_for_sender(vm, busy.receiver, co))
+        busy.length = 0;
+    return busy;
 }
 
 /* --- the beginning of a pause --- */
 
 /* The sender checks on a timer, because a wakeup would cost every receiver a test for each message. */
-static void wait_for_check(struct vm *vm, struct co *co, uint64_t paused_ns)
+static void wait_for_check(struct vm *vm, struct co *co, struct pid receiver, uint64_t paused_ns)
 {
     /* A pause for a local mailbox counts as progress, so that the sender's own senders do not take it for stuck.
-     * Other pauses do not, because depends_on cannot follow them. A cycle through them thus ends as stuck. */
-    if (co->pause.kind == PAUSE_LOCAL) {
+     * Other pauses do not, because table_follow_waits cannot follow them. A cycle through them ends as stuck. */
+    if (co->pause.kind == PAUSE_LOCAL && !pid_is_none(receiver)) {
         table_count_progress(co->proc->slot);
-        table_set_awaited(co->proc->slot, co->pause.receiver->index);
+        table_set_awaited(co->proc->slot, receiver.slot | AWAITED_IN_PAUSE);
     }
 
     uint64_t most_ns = SHORT_PAUSE_MS * NS_PER_MS;
@@ -85,51 +129,34 @@ static void wait_for_check(struct vm *vm, struct co *co, uint64_t paused_ns)
 static bool begin(struct vm *vm, struct pause pause)
 {
     struct co *co = vm->running;
-    if (process_rank(co->proc) >= RANK_SERVICE)
-        return false;
-
-    co->sent = 0;
-    co->pause = pause;
-    co->pause.began_ns = env_now_ns(vm->shared->rt->env);
-    wait_for_check(vm, co, 0);
-    return true;
-}
-
-static bool begin_local(struct vm *vm, struct slot *receiver)
-{
-    if (!table_is_busy(receiver) || depends_on(vm, receiver, vm->running->proc->slot))
+    struct busy busy = examine_for(vm, co, &pause);
+    if (busy.length == 0 || process_rank(co->proc) >= RANK_SERVICE)
         return false;
 
     /* Senders that only replaced what is taken would keep a mailbox nearly full, and the latest of them would get
      * every free place. This sender therefore waits for one more. On another node that is always so, because the
-     * announced length lacks the sender's own message. */
-    uint32_t length = table_messages(receiver) - table_is_nearly_full(receiver);
-    return begin(
-        vm, (struct pause){
-                .kind = PAUSE_LOCAL, .receiver = receiver, .taken = table_taken(receiver), .length = length});
+     * announced length lacks the sender's own message. The router has yet to count that message, and may pass it on
+     * at once, so its sender waits only for the queues to be as short as they were. */
+    pause.length = busy.length;
+    if (pause.kind == PAUSE_LOCAL && busy.is_nearly_full)
+        pause.length--;
+    else if (pause.kind == PAUSE_ROUTER)
+        pause.length++;
+
+    co->sent = 0;
+    co->pause = pause;
+    co->pause.began_ns = env_now_ns(vm->shared->rt->env);
+    wait_for_check(vm, co, busy.receiver, 0);
+    return true;
 }
 
-static bool begin_remote(struct vm *vm, struct pid to, const struct named_dest *name)
+bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest *name, uint32_t name_id)
 {
-    uint64_t key = remote_key(vm, to, name);
-    uint32_t length = remote_length(vm, key, NULL);
-    return length && begin(vm, (struct pause){.kind = PAUSE_REMOTE, .key = key, .length = length});
-}
-
-bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest *name)
-{
-    struct rt *rt = vm->shared->rt;
     if (pressure_has_deadline(vm->running->proc))
         return false;
-    if (name || !nodes_is_self(&rt->nodes, to.node))
-        return pressure_has_busy_remote(vm) && begin_remote(vm, to, name);
-
-    /* The router has not queued the sender's message yet, but the length includes it. */
-    if (pid_eq(to, vm->router) && is_router_busy(vm))
-        return begin(vm, (struct pause){.kind = PAUSE_ROUTER, .length = vm->router_queues.length + 1});
-
-    struct slot *slot = table_find(&rt->table, to);
-    return slot && pressure_is_behind(slot) && begin_local(vm, slot);
+    if (!name && pid_eq(to, vm->router) && begin(vm, (struct pause){.kind = PAUSE_ROUTER}))
+        return true;
+    return begin(vm, pause_for(vm, to, name, name_id));
 }
 
 /* A yield gives no time to another worker, and none to a receiver that is waiting in its handler. */
@@ -153,7 +180,11 @@ int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver)
     struct co *co = vm->running;
     if (co->sent < VM_SENDS && !pressure_is_behind(receiver) && !has_backlog_here(vm, receiver))
         return 0;
-    if (needs_more_than_a_yield(vm, receiver) && lua_isyieldable(L) && begin_local(vm, receiver))
+
+    struct pid to = {table_node(receiver), receiver->index,
+                     atomic_load_explicit(&receiver->gen, memory_order_relaxed)};
+    if (needs_more_than_a_yield(vm, receiver) && lua_isyieldable(L) &&
+        begin(vm, (struct pause){.kind = PAUSE_LOCAL, .to = to}))
         return wait_park(L);
 
     /* Most handlers end soon after their one message, and giving way then needs no coroutine of their own. */
@@ -167,81 +198,46 @@ int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver)
 
 /* --- the end of a pause --- */
 
-/* A receiver that crawls must first catch up. That distinguishes one slow message from a receiver that is
- * always slow. */
-static bool is_local_pause_needed(const struct vm *vm, const struct co *co, uint64_t paused_ms)
+static bool has_unread_messages(const struct vm *vm, struct pid pid)
 {
-    const struct slot *receiver = co->pause.receiver;
-    bool is_alive = peek(&receiver->gen) % 2 == 1;
-    if (!is_alive || depends_on(vm, receiver, co->proc->slot))
-        return false;
-
-    return table_crawls(receiver, co->pause.taken, paused_ms) ||
-           (table_is_busy(receiver) && table_messages(receiver) >= co->pause.length);
+    const struct slot *slot = table_find(&vm->shared->rt->table, pid);
+    return slot && table_messages(slot) > 0;
 }
 
-/* A message that the router can deliver leaves its queues as short as they were. The queue of an unavailable
- * address therefore costs the senders to other addresses only one check. */
-static bool is_router_pause_needed(const struct vm *vm, const struct co *co)
-{
-    const struct slot *router = table_find(&vm->shared->rt->table, vm->router);
-    bool has_unread = router && table_messages(router) > 0;
-    return is_router_busy(vm) && (has_unread || vm->router_queues.length >= co->pause.length);
-}
-
-/* A sender waits only until the queue is shorter, and not for the whole backlog. */
-static bool is_needed(const struct vm *vm, const struct co *co, uint64_t paused_ms)
-{
-    if (co->pause.kind == PAUSE_LOCAL)
-        return is_local_pause_needed(vm, co, paused_ms);
-    if (co->pause.kind == PAUSE_ROUTER)
-        return is_router_pause_needed(vm, co);
-    return remote_length(vm, co->pause.key, NULL) >= co->pause.length;
-}
-
-static uint64_t longest_pause_ms(const struct co *co)
+/* A pause has no limit while the queue is nearly full: each sender that gives up adds a message, so many of them
+ * would overflow it. That pause ends at the latest when the receiver is stuck. */
+static uint64_t longest_pause_ms(const struct co *co, bool is_nearly_full)
 {
     if (pressure_has_deadline(co->proc))
         return SHORT_PAUSE_MS;
-    return co->pause.kind == PAUSE_LOCAL ? MAILBOX_STUCK_MS : MAILBOX_STUCK_MS / 2;
-}
+    if (is_nearly_full)
+        return TIME_FOREVER;
 
-/* Called when a pause that is still needed has lasted its longest time. Marks a local receiver that has made no
- * progress as stuck. Returns true if the pause must begin again: each sender that gives up adds a message, so many
- * of them would overflow a mailbox that is nearly full. */
-static bool renew(struct vm *vm, struct co *co, uint64_t paused_ms)
-{
-    struct pause *pause = &co->pause;
-    bool is_nearly_full = false;
-
-    if (pause->kind == PAUSE_REMOTE) {
-        (void)remote_length(vm, pause->key, &is_nearly_full);
-    } else if (pause->kind == PAUSE_LOCAL) {
-        struct slot *receiver = pause->receiver;
-        if (table_taken(receiver) == pause->taken || table_crawls(receiver, pause->taken, paused_ms)) {
-            table_set_stuck(receiver);
-            return false;
-        }
-        is_nearly_full = table_is_nearly_full(receiver);
-        pause->taken = table_taken(receiver);
-    }
-
-    pause->began_ns = env_now_ns(vm->shared->rt->env);
-    return is_nearly_full && !pressure_has_deadline(co->proc);
+    /* Another node needs a moment to report that its receiver is slow. */
+    return co->pause.kind == PAUSE_REMOTE ? BUSY_SLOW_MS + SHORT_PAUSE_MS : BUSY_SLOW_MS;
 }
 
 bool pressure_keeps_pausing(struct vm *vm, struct co *co)
 {
-    uint64_t paused_ns = env_now_ns(vm->shared->rt->env) - co->pause.began_ns,
-             paused_ms = paused_ns / NS_PER_MS;
-    if (!is_needed(vm, co, paused_ms) || (paused_ms >= longest_pause_ms(co) && !renew(vm, co, paused_ms))) {
+    uint64_t paused_ns = env_now_ns(vm->shared->rt->env) - co->pause.began_ns;
+    struct busy busy = examine_for(vm, co, &co->pause);
+
+    /* A sender waits only until the queue is shorter, and not for the whole backlog. The router's length is out of
+     * date until it has read its mailbox. */
+    bool is_shorter = busy.length < co->pause.length &&
+                      !(co->pause.kind == PAUSE_ROUTER && has_unread_messages(vm, vm->router));
+    if (busy.length > 0 && is_shorter)
+        table_count_progress(co->proc->slot); /* the sender is as alive as its receiver */
+
+    if (busy.length == 0 || is_shorter ||
+        paused_ns / NS_PER_MS >= longest_pause_ms(co, busy.is_nearly_full)) {
         co->pause.kind = PAUSE_NONE;
         return false;
     }
 
     vm->running = co;
     vm_set_current(vm, co->proc);
-    wait_for_check(vm, co, paused_ns);
+    wait_for_check(vm, co, busy.receiver, paused_ns);
     vm->running = NULL;
     vm_set_current(vm, NULL);
     process_end_turn(vm->thread, co->proc);

@@ -1,6 +1,6 @@
 /* pressure.h - back-pressure. After a send or a cast, the sender yields to a receiver with a long mailbox. It
  * pauses if the destination is busy, until that queue has become shorter. The destination may be a mailbox on
- * this node (table_is_busy), one on another node (cluster/busy_mailboxes.h), or the queues of the worker's
+ * this node or a vacant name (proc/busy.h), one of those on another node (cluster/busy_mailboxes.h), or the queues of the worker's
  * router (routing/router.lua).
  * Owns:    struct pause of each coroutine, and the field `awaited` of each slot.
  * Threads: the sender's worker. What it reads of other workers' slots is only a hint.
@@ -45,12 +45,13 @@ static inline bool pressure_has_busy_remote(const struct vm *vm)
     return atomic_load_explicit(&vm->shared->rt->busy_remote_count, memory_order_relaxed) > 0;
 }
 
-/* Call after a send or a cast to `name`, or to `to` if that is NULL, where Lua can yield. If the sender must
- * pause, begins that wait and returns true. The calling C function must then return wait_park to Lua. */
-bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest *name);
+/* Call after a send or a cast to `name`, or to `to` if that is NULL, where Lua can yield. `name_id` is that of the
+ * message. If the sender must pause, begins that wait and returns true. The calling C function must then return
+ * wait_park to Lua. */
+bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest *name, uint32_t name_id);
 
-/* Returns the number of messages in a busy mailbox on any node, or 0 if the mailbox is not busy. */
-uint32_t pressure_busy_length(const struct vm *vm, struct pid to);
+/* Like busy_examine, for a process on any node. */
+struct busy pressure_examine(const struct vm *vm, struct pid to);
 
 /* True if the process is being stopped or moved. A kill at its deadline would lose all that it has yet to send,
  * so it must not spend its time in pauses. */

@@ -64,6 +64,22 @@ local function wait_text(waits_for, targets)
   return WAITS[waits_for]:format(#targets > 0 and text.line(names) or "another process")
 end
 
+--- Returns the description of a pause after a message, and the busy process as a list of at most one name.
+---@param activity dozor.runtime.Activity
+local function describe_pause(activity)
+  local pid, node = activity.receiver, activity.receiver_node
+  if activity.pause == "router" then
+    return "pausing while many messages wait for children that are not running yet", {}
+  end
+  if not pid and not node then
+    return "pausing after a message to the name of a child that is restarting", {}
+  end
+
+  local name = pid and (query_all({ pid }, name_of)[1] or pid) or "a name on " .. text.short(assert(node))
+  return ("pausing after a message to %s, whose mailbox is more than half full"):format(text.line(name)),
+    { name }
+end
+
 ---@class dozor.inspect.Activity
 ---@field callback? string
 ---@field callback_ms? integer
@@ -82,7 +98,11 @@ function M.of(pid)
   if activity.callback then
     parts[1] = ("in %s for %s"):format(activity.callback, text.duration(activity.callback_ms))
   end
-  if activity.waits_for then parts[#parts + 1] = wait_text(activity.waits_for, targets) end
+  if activity.pause then
+    parts[#parts + 1], targets = describe_pause(activity)
+  elseif activity.waits_for then
+    parts[#parts + 1] = wait_text(activity.waits_for, targets)
+  end
   if activity.exit_reason then parts[#parts + 1] = "exiting with " .. text.line(activity.exit_reason) end
 
   return {

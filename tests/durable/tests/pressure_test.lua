@@ -1,6 +1,7 @@
 --- pressure_test.lua - senders wait for a busy receiver on another node, for the router, and after a durable turn. The pauses
 --- between the processes of one node are tested in tests/spec/pressure_spec.lua.
 
+local activity = require "dozor.inspect.activity"
 local dozor = require "dozor"
 local test = require "dozor.test"
 
@@ -83,13 +84,70 @@ test("several senders take turns at a slow receiver, on any node", function()
   end
 end)
 
-test("a stuck receiver on another node holds up its sender for a few seconds, once", function()
+test("a stuck receiver on another node holds up its sender once at half, and once more before it loses messages", function()
   local pid, began = stuck_consumer(test.start_node()), dozor.now()
-  assert(flood(pid, 2 * LIMIT) <= 2100)
-
+  flood(pid, LIMIT * 3 / 4)
   local took_ms = dozor.now() - began
   assert(took_ms >= 3900 and took_ms < 4500, took_ms)
+
+  flood(pid, 2 * LIMIT)
+  took_ms = dozor.now() - began
+  assert(took_ms >= 15000 and took_ms < 15500, took_ms)
   dozor.kill(pid)
+end)
+
+test("a loop of casts from another node, and one from this node, lose nothing at a lowered limit", function()
+  local pid = consumer({ per_ms = 50 }, test.start_node())
+  local neighbour = dozor.spawn("consumer", { { next = pid } }, { node = dozor.node_of(pid) })
+  for n = 1, 10 * LIMIT do
+    dozor.cast(pid, n)
+    if n % 10 == 0 then dozor.cast(neighbour, n) end
+  end
+  test.equal(count_of(neighbour), LIMIT)
+  test.equal(count_of(pid), 11 * LIMIT)
+end)
+
+test("a receiver on another node that calls its sender about each message is not slowed, however full its mailbox is", function()
+  local node = test.start_node()
+  for _, count in ipairs { LIMIT * 0.6, LIMIT * 0.9 } do
+    local name = "indexer" .. count
+    local scanner = dozor.spawn("consumer", { { next = { name = name, node = node } } })
+    local indexer = consumer({ wait_ms = 2500, waits = 1, asks_each = scanner }, node, name)
+    local began = dozor.now()
+    flood(scanner, count)
+
+    test.eventually(function() return count_of(indexer) == count end, 30000 - (dozor.now() - began))
+  end
+end)
+
+test("a stage whose receiver on another node is slow is not taken for stuck", function()
+  local last = consumer({ wait_ms = 5000, waits = 40 }, test.start_node())
+  local middle = consumer { next = last, copies = 10 }
+  flood(middle, 2 * LIMIT)
+  test.equal(count_of(middle), 2 * LIMIT)
+  test.eventually(function() return count_of(last) == 20 * LIMIT end, HOUR_MS)
+end)
+
+test("dozor why names the receiver for which a sender is pausing", function()
+  local node, gate = test.start_node(), dozor.spawn(function() dozor.sleep "infinity" end)
+  local never = { behavior = "consumer", args = { { start_ms = HOUR_MS } }, start_timeout_ms = "infinity", shutdown_timeout_ms = 1 }
+  dozor.supervisor.start_shared { name = "late", child_template = never }
+  local near, far = consumer({ gate = gate }, nil, "near"), consumer({ gate = gate }, node, "far")
+  local named = consumer({ gate = gate }, node, "named")
+
+  for expected, job in pairs {
+    ["a message to near, whose mailbox"] = { near, LIMIT },
+    ["a message to far, whose mailbox"] = { far, LIMIT },
+    ["a message to a name on node-2, whose mailbox"] = { { name = "named", node = node }, LIMIT },
+    ["children that are not running yet"] = { dozor.address("late", "c"), 150, FILE },
+  } do
+    local sender = dozor.spawn(flood, job)
+    dozor.sleep(1000)
+    local text = activity.of(sender).text
+    assert(text:find "^pausing" and text:find(expected, 1, true), text)
+    dozor.kill(sender)
+  end
+  for _, pid in ipairs { near, far, named } do dozor.kill(pid) end
 end)
 
 test("a pause ends when the receiver's node is lost", function()
@@ -189,4 +247,31 @@ test("an unavailable address holds up its sender once, and the senders to other 
   end
   assert(took_ms and took_ms >= 3900 and took_ms < 4500, took_ms)
   test.equal(count_of(dozor.address("alive", "60")), 1)
+end)
+
+--- Starts a supervisor whose children can never start, and one whose children take 2 s.
+local function start_dead_and_late()
+  test.expect_crash "noproc"
+  dozor.supervisor.start_shared { name = "dead", child_template = { behavior = "consumer", args = { { asks = "nobody" } } } }
+  dozor.supervisor.start_shared { name = "late", child_template = { behavior = "consumer", args = { { start_ms = 2000 } } } }
+end
+
+local function check_router() test.equal(type(dozor.call(require("dozor.core").router(), { check = true })), "number") end
+
+test("a burst to sleeping children that exceeds the reserve is not lost beside the full backlog of an unavailable one", function()
+  start_dead_and_late()
+  flood(dozor.address("dead", "c"), 90, FILE:rep(4))
+  for id = 1, 10 do flood(dozor.address("late", tostring(id)), 3, FILE:rep(4)) end
+  for id = 1, 10 do test.equal(count_of(dozor.address("late", tostring(id))), 3) end
+  check_router()
+end)
+
+test("many unavailable children leave room for those that only have to wake", function()
+  start_dead_and_late()
+  for id = 1, 100 do
+    flood(dozor.address("dead", tostring(id)), 1, FILE:rep(4))
+    flood(dozor.address("late", tostring(id)), 1)
+  end
+  for id = 1, 100 do test.equal(count_of(dozor.address("late", tostring(id))), 1) end
+  check_router()
 end)

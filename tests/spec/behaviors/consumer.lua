@@ -1,5 +1,6 @@
 --- consumer.lua - counts casts, and takes 1 ms for every `per_ms` of them. It passes each on to `next`, until it has had `most`.
 --- Its start takes `start_ms`, and calls `asks`. It takes `wait_ms` more for each of its first `waits` casts, and `call_ms` for a call.
+--- It passes on `copies` of each cast, and calls `asks_each` about each.
 
 local dozor = require "dozor"
 
@@ -16,8 +17,11 @@ function M.handle_cast(message, state)
   state.count = state.count + 1
   if options.gate and state.count == 1 then dozor.call(options.gate, "pass", "infinity") end
   if options.per_ms and state.count % options.per_ms == 0 then dozor.sleep(1) end
-  if options.next and state.count <= (options.most or math.huge) then dozor.cast(options.next, message) end
+  if options.next and state.count <= (options.most or math.huge) then
+    for _ = 1, options.copies or 1 do dozor.cast(options.next, message) end
+  end
   if options.wait_ms and state.count <= (options.waits or math.huge) then dozor.sleep(options.wait_ms) end
+  if options.asks_each then dozor.call(options.asks_each, "count") end
 end
 
 function M.handle_call(_, state)

@@ -44,13 +44,18 @@ static void end(struct scene *s)
     world_fini(&s->w);
 }
 
-static uint32_t announced(struct scene *s)
+static struct busy announcement(struct scene *s)
 {
     struct rt *rt = &s->w.hosts[0].runtime.rt;
     uint64_t key = busy_mailboxes_key(&rt->nodes, s->receiver.node, busy_mailboxes_id(s->receiver, NULL, 0));
-    uint32_t length = rt->ports.busy_length(rt->ports.remote, key, NULL);
-    assert_int_equal(atomic_load(&rt->busy_remote_count), length > 0);
-    return length;
+    struct busy busy = rt->ports.find_busy(rt->ports.remote, key);
+    assert_int_equal(atomic_load(&rt->busy_remote_count), busy.length > 0);
+    return busy;
+}
+
+static uint32_t announced(struct scene *s)
+{
+    return announcement(s).length;
 }
 
 static void length_is_announced_while_the_mailbox_is_more_than_half_full(void **state)
@@ -70,21 +75,33 @@ static void length_is_announced_while_the_mailbox_is_more_than_half_full(void **
     end(&s);
 }
 
-static void announcement_is_renewed_until_the_receiver_is_stuck(void **state)
+static void half_full_mailbox_is_announced_until_the_receiver_is_slow(void **state)
 {
     struct scene s;
     (void)state;
     begin(&s, 3000);
-    world_run(&s.w, MAILBOX_STUCK_MS - 100);
+    world_run(&s.w, BUSY_SLOW_MS - 100);
     assert_int_equal(announced(&s), 3000);
+    assert_false(announcement(&s).is_nearly_full);
 
     world_run(&s.w, 200);
     assert_int_equal(announced(&s), 0);
-    assert_false(table_is_busy(s.slot));
+    end(&s);
+}
 
-    set_length(&s, 3000 - MAILBOX_LONG_MESSAGES);
-    set_length(&s, 3000);
-    assert_true(table_is_busy(s.slot));
+static void nearly_full_mailbox_is_announced_with_its_process_until_that_is_stuck(void **state)
+{
+    struct scene s;
+    (void)state;
+    begin(&s, 3001);
+    world_run(&s.w, BUSY_STUCK_MS - 100);
+    assert_int_equal(announced(&s), 3001);
+    assert_true(announcement(&s).is_nearly_full);
+    assert_int_equal(announcement(&s).receiver.slot, s.receiver.slot);
+
+    world_run(&s.w, 200);
+    assert_int_equal(announced(&s), 0);
+    assert_int_equal(atomic_load(&s.slot->waiting_nodes), 0);
     end(&s);
 }
 
@@ -103,18 +120,23 @@ static void announcement_expires_without_its_renewals(void **state)
     end(&s);
 }
 
-static void each_further_waiting_node_may_overdraw_half_of_the_limit(void **state)
+static void each_waiting_node_may_overdraw_a_full_link(void **state)
 {
     struct scene s;
     (void)state;
     begin(&s, 3000);
-    struct busy_mailboxes *busy = &s.w.hosts[1].cluster->router.busy;
-    assert_int_equal(busy_mailboxes_announce(busy, 0, s.receiver, table_key(s.receiver)), 1);
+    assert_int_equal(atomic_load(&s.slot->waiting_nodes), 1);
+    busy_mailboxes_announce(&s.w.hosts[1].cluster->router.busy, 0, table_key(s.receiver), s.receiver, 0);
+    assert_int_equal(atomic_load(&s.slot->waiting_nodes), 2);
 
     set_length(&s, LIMIT);
-    while (table_overdraw_room(s.slot, s.receiver.gen, 1, 1))
+    while (table_overdraw_room(s.slot, s.receiver.gen, 1, 2))
         s.reserved++;
-    assert_int_equal(s.reserved, LIMIT + LIMIT / 2);
+    assert_int_equal(s.reserved, LIMIT + 2 * (MAILBOX_MAX_MESSAGES / 2));
+
+    set_length(&s, 0);
+    world_run(&s.w, 20);
+    assert_int_equal(atomic_load(&s.slot->waiting_nodes), 0);
     end(&s);
 }
 
@@ -136,9 +158,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(length_is_announced_while_the_mailbox_is_more_than_half_full),
-        cmocka_unit_test(announcement_is_renewed_until_the_receiver_is_stuck),
+        cmocka_unit_test(half_full_mailbox_is_announced_until_the_receiver_is_slow),
+        cmocka_unit_test(nearly_full_mailbox_is_announced_with_its_process_until_that_is_stuck),
         cmocka_unit_test(announcement_expires_without_its_renewals),
-        cmocka_unit_test(each_further_waiting_node_may_overdraw_half_of_the_limit),
+        cmocka_unit_test(each_waiting_node_may_overdraw_a_full_link),
         cmocka_unit_test(malformed_announcement_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

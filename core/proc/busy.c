@@ -1,0 +1,79 @@
+#include "proc/busy.h"
+
+#define SLOW_MESSAGE_MS 500u
+#define TICK_MS         16u /* the unit of pace.slow_ticks */
+#define LATEST_MS       ((UINT64_C(1) << 39) - 1)
+
+static_assert(BUSY_SLOW_MS % TICK_MS == 0 && BUSY_SLOW_MS / TICK_MS <= UINT8_MAX);
+
+enum verdict { KEEPS_UP, SLOW, STUCK };
+
+/* Returns for how long a receiver has been slow, after it has taken `count` messages in a further `ms`. */
+static uint64_t add_period(uint64_t slow_ms, uint64_t count, uint64_t ms)
+{
+    uint64_t allowed_ms = count * SLOW_MESSAGE_MS;
+    if (ms <= allowed_ms)
+        return slow_ms > allowed_ms ? slow_ms - allowed_ms : 0;
+    return slow_ms + ms < BUSY_SLOW_MS ? slow_ms + ms : BUSY_SLOW_MS;
+}
+
+/* Only the senders to a half-full mailbox come here, so a receiver never reads the clock for a message.
+ * relaxed: if two threads note the same progress at once, either of their notes is right. */
+static enum verdict observe(struct slot *s, uint64_t now_ms)
+{
+    struct pace pace = atomic_load_explicit(&s->pace, memory_order_relaxed);
+    uint16_t taken = (uint16_t)table_taken(s);
+    uint64_t idle_ms = pace.is_known && now_ms > pace.moved_ms ? now_ms - pace.moved_ms : 0;
+    uint64_t slow_ms = (uint64_t)pace.slow_ticks * TICK_MS;
+
+    if (taken != pace.taken || !pace.is_known) {
+        slow_ms = add_period(slow_ms, (uint16_t)(taken - pace.taken), idle_ms);
+        idle_ms = 0;
+        pace = (struct pace){true, taken, now_ms & LATEST_MS, (uint8_t)(slow_ms / TICK_MS)};
+        atomic_store_explicit(&s->pace, pace, memory_order_relaxed);
+    }
+
+    if (idle_ms >= BUSY_STUCK_MS)
+        return STUCK;
+    return slow_ms + idle_ms >= BUSY_SLOW_MS ? SLOW : KEEPS_UP;
+}
+
+static bool exceeds_quarters(uint64_t load, uint64_t limit, uint64_t quarters)
+{
+    return load / LOAD_MESSAGE > limit / LOAD_MESSAGE * quarters / 4 ||
+           (load & LOAD_BYTES) > (limit & LOAD_BYTES) * quarters / 4;
+}
+
+/* The result for a receiver that keeps up. */
+static struct busy by_load(uint64_t load, uint64_t limit)
+{
+    if (!table_is_long(load) || !exceeds_quarters(load, limit, 2))
+        return (struct busy){};
+    return (struct busy){.length = (uint32_t)(load / LOAD_MESSAGE),
+                         .is_nearly_full = exceeds_quarters(load, limit, 3)};
+}
+
+struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
+{
+    uint64_t load, limit;
+    struct slot *s = table_find(&rt->table, to);
+    if (!s && name_id) {
+        /* A vacancy ends by itself, so it is never stuck. */
+        if (names_read_vacancy(&rt->names, name_id, &load, &limit, &to))
+            return by_load(load, limit);
+        s = table_find(&rt->table, to);
+    }
+    if (!s)
+        return (struct busy){};
+
+    struct busy busy = by_load(table_load(s), atomic_load_explicit(&s->limit, memory_order_relaxed));
+    if (busy.length == 0)
+        return busy;
+
+    enum verdict verdict = observe(s, env_now_ms(rt->env));
+    if (verdict == STUCK || (verdict == SLOW && !busy.is_nearly_full))
+        return (struct busy){};
+
+    busy.receiver = to;
+    return busy;
+}

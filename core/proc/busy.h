@@ -1,0 +1,37 @@
+/* busy.h - decides whether the senders to a process or to a vacant name should pause. Senders on this node
+ * (vm/process/pressure.h) and on other nodes (cluster/busy_mailboxes.h) get the same answer.
+ * Owns:    the field `pace` of each slot.
+ * Threads: any. The results are only hints.
+ *
+ * A pause can make a sender miss a deadline, so the decision depends on how urgent it is:
+ *
+ *   the receiver is         senders pause if its mailbox is long, and
+ *   keeping up              more than half full
+ *   slow                    more than three quarters full, which is called nearly full
+ *   stuck                   never, so the mailbox drops what exceeds its limit
+ *
+ * lua/dozor/runtime/progress.lua applies the same times to the queues that Lua code keeps. */
+#ifndef PROC_BUSY_H
+#define PROC_BUSY_H
+
+#include "proc/rt.h"
+
+/* A receiver is slow if it has taken fewer than two messages a second for this long. The time is shorter than a
+ * call's default timeout, because the receiver may be waiting for the very sender that is pausing. */
+#define BUSY_SLOW_MS 4000u
+/* A receiver is stuck if it has taken nothing for this long. That exceeds the default limits of a call and of a
+ * turn, so a handler that runs into either still loses no message. */
+#define BUSY_STUCK_MS 15000u
+
+struct busy {
+    uint32_t length; /* the messages in the queue, or 0 if senders need not pause */
+    bool is_nearly_full;
+    /* The process whose mailbox it is, or PID_NONE. For another node, see busy_mailboxes_find. */
+    struct pid receiver;
+};
+
+/* Examines the mailbox of `to`, which is a process of this host. If that process has exited, and `name_id` is not 0,
+ * examines the vacancy of that name, or else the mailbox of its new owner. */
+struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id);
+
+#endif

@@ -1,0 +1,166 @@
+--- room.lua - the memory of a worker's router: which messages it accepts, and when its senders pause.
+---
+--- The router may queue up to LIMIT for children that are unavailable. A reserve above that limit is only for
+--- children that merely have to wake, so one child's backlog costs no other child a message.
+---
+--- Senders pause while the *working* routes fill more than half of the room that the *stuck* routes have left.
+--- A route is stuck once it has waited for `core.stuck_ms`, if its child has failed to start, or if no other
+--- backlog has moved in that time either. A stuck route holds up no sender.
+---
+--- A message that has come back from an exited process is always accepted, and takes no room from new messages.
+--- Its mailbox had room for it, so the mailboxes' limits bound those messages.
+
+local core = require "dozor.core"
+local progress = require "dozor.runtime.progress"
+
+local M = {}
+
+local LIMIT, MAX_MESSAGES = 256 * 1024 * 1024, 1000000
+if core.worker_memory_mb > 0 then -- the queues must leave most of the memory to the worker's processes
+  LIMIT = math.min(LIMIT, core.worker_memory_mb * 1024 * 1024 / 4)
+end
+local RESERVE = LIMIT / 4
+
+--- The most routes that may be resolved at once.
+M.MAX_RESOLVING = 100000
+
+-- All sizes are in bytes. A short message and a route that is being resolved count with these sizes, so that one
+-- total enforces the limits on their numbers too.
+local SMALLEST_MESSAGE = math.max(math.floor(LIMIT / MAX_MESSAGES), 256)
+local RESOLVING_SIZE = math.floor((LIMIT + RESERVE) / M.MAX_RESOLVING)
+
+-- A message that only passes through the router does not show that a backlog is moving.
+local BACKLOG_AGE_MS = 1000
+-- Starts that begin together take each step together, so the first of many ends late. This allows for that.
+local MS_PER_START = 0.3
+
+--- The fields of a route that this module owns. They are nil while the route takes no room.
+---@class dozor.routing.Occupant
+---@field size? number of its messages, and of the route itself while it is being resolved
+---@field since? number the time of `core.now` at which the route began to take room
+---@field is_stuck? true
+
+local total, stuck, returned = 0, 0, 0 -- the last two are parts of the first, and may overlap
+local length = 0 -- the queued messages, without those that have come back
+local moved_count = 0 -- the messages that have left a backlog
+local backlogs ---@type dozor.runtime.Progress? while the working routes fill more than half of their room
+local allowance_ms = 0 -- for the starts that were under way when `backlogs` was created
+
+---@param route dozor.routing.Occupant
+---@param change number
+local function resize(route, change)
+  total = total + change
+  if route.is_stuck then stuck = stuck + change end
+
+  route.size, route.since = (route.size or 0) + change, route.since or core.now()
+  if route.size == 0 then
+    route.size, route.since, route.is_stuck = nil, nil, nil
+  end
+end
+
+--- Counts a message that joins a route's queues, or leaves them.
+---@param route dozor.routing.Occupant
+---@param message { bytes: string, pid?: dozor.Pid } only a message that has come back has a `pid`
+---@param sign 1|-1
+function M.count_message(route, message, sign)
+  local change = sign * math.max(#message.bytes, SMALLEST_MESSAGE)
+  resize(route, change)
+  if message.pid then
+    returned = returned + change
+  else
+    length = length + sign
+  end
+end
+
+--- Counts a route that begins to be resolved, or ends that state.
+---@param route dozor.routing.Occupant
+---@param sign 1|-1
+function M.count_resolving(route, sign) resize(route, sign * RESOLVING_SIZE) end
+
+---@param route dozor.routing.Occupant a route that takes room
+---@param is_stuck true?
+function M.set_stuck(route, is_stuck)
+  if route.is_stuck == is_stuck then return end
+  stuck = stuck + (is_stuck and route.size or -route.size)
+  route.is_stuck = is_stuck
+end
+
+--- Call before a message that a route has delivered is uncounted.
+---@param route dozor.routing.Occupant
+function M.note_delivery(route)
+  M.set_stuck(route, nil)
+  if backlogs and core.now() - route.since >= BACKLOG_AGE_MS then moved_count = moved_count + 1 end
+end
+
+--- True if messages are using the reserve, which an unavailable child must then give back.
+---@return boolean
+function M.is_over_limit() return total - returned > LIMIT end
+
+--- True if a new message may be queued.
+---@param route? dozor.routing.Occupant
+---@param is_unavailable? boolean the route's child has failed to start, or cannot run at the moment
+---@return boolean
+function M.admits(route, is_unavailable)
+  if total - returned < LIMIT then return true end
+  if is_unavailable or route and route.is_stuck then return false end
+
+  -- A sender that cannot pause must not fill the reserve for one address.
+  return total - returned < LIMIT + RESERVE and (route and route.size or 0) < RESERVE * 7 / 8
+end
+
+--- Returns how much of their room the working routes fill, from 0 to about 1.
+---@return number
+function M.fill()
+  local left = math.max(LIMIT + RESERVE - stuck, RESERVE)
+  return (total - stuck) / math.min(left, LIMIT)
+end
+
+--- Tells the core whether senders must pause. Returns true if the working routes fill more than half of their
+--- room. The router must then call this function regularly, and look for routes that have become stuck.
+---
+--- A pausing sender adds a message whenever `length` has fallen. If it also replaced the messages that have come
+--- back, each crash of a receiver would leave the queues fuller by a whole mailbox.
+---@param resolving integer the routes that are being resolved
+---@return boolean
+function M.report(resolving)
+  local fill = M.fill()
+  if fill <= 0.5 then
+    if backlogs then core.set_router_queues(0) end
+    backlogs = nil
+    return false
+  end
+
+  if not backlogs then
+    backlogs, allowance_ms = {}, resolving * MS_PER_START
+  end
+  local is_slow, is_nearly_full = progress.is_slow(backlogs, moved_count), fill > 0.75
+  core.set_router_queues((is_nearly_full or not is_slow) and length or 0, is_nearly_full)
+  return true
+end
+
+--- True if a working route has become stuck.
+---@param route dozor.routing.Occupant
+---@param is_unavailable boolean as in `admits`
+---@return boolean
+function M.has_become_stuck(route, is_unavailable)
+  if not (backlogs and route.size) or route.is_stuck or core.now() - route.since < core.stuck_ms then
+    return false
+  end
+  return is_unavailable or progress.is_stuck(backlogs, moved_count, allowance_ms)
+end
+
+--- Raises an error unless the totals equal the sums over the routes.
+---@param routes table<string, dozor.routing.Occupant>
+function M.check(routes)
+  local sum, stuck_sum = 0, 0
+  for _, route in pairs(routes) do
+    sum = sum + (route.size or 0)
+    stuck_sum = stuck_sum + (route.is_stuck and route.size or 0)
+  end
+  assert(
+    sum == total and stuck_sum == stuck and returned <= total,
+    "the room must equal the sum over all routes"
+  )
+end
+
+return M

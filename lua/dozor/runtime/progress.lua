@@ -1,0 +1,40 @@
+--- progress.lua - decides whether to keep waiting for the reader of a queue. The time limits are those for a
+--- mailbox, which core/proc/busy.h explains.
+
+local core = require "dozor.core"
+
+local M = {}
+
+--- What is known about one reader. Begin with an empty table.
+---@class dozor.runtime.Progress
+---@field position? number
+---@field moved_at? number the time of `core.now` at which `position` was first seen
+
+--- Notes the reader's position, and returns for how many milliseconds that position has not changed.
+---@param progress dozor.runtime.Progress
+---@param position number any count that changes when the reader takes something
+---@return number
+local function idle_ms(progress, position)
+  if position ~= progress.position then
+    progress.position, progress.moved_at = position, core.now()
+  end
+  return core.now() - progress.moved_at
+end
+
+--- Notes the reader's position. Returns true if the reader has taken nothing for `core.stuck_ms`, plus any
+--- `allowance_ms`.
+---@param progress dozor.runtime.Progress
+---@param position number
+---@param allowance_ms? number
+---@return boolean
+function M.is_stuck(progress, position, allowance_ms)
+  return idle_ms(progress, position) >= core.stuck_ms + (allowance_ms or 0)
+end
+
+--- Like `is_stuck`, with `core.slow_ms`. A writer waits for a slow reader only if the queue is nearly full.
+---@param progress dozor.runtime.Progress
+---@param position number
+---@return boolean
+function M.is_slow(progress, position) return idle_ms(progress, position) >= core.slow_ms end
+
+return M

@@ -1,0 +1,49 @@
+--- flood.lua - the messages of one cell, as every kind of sender sends them.
+---
+--- A job has `count` numbered messages of `bytes` each for the destination `to`, in batches of `batch`. A tenth of the way
+--- through, and after each further tenth, it also has one message for a new bystander: a healthy child that is asleep.
+
+local dozor = require "dozor"
+
+local M = {}
+
+M.BYSTANDERS = 10
+
+local pads = {}
+
+--- The form is that of a JSON-RPC notification, so that a program can receive it too.
+local function message(job, n, sender)
+  pads[job.bytes] = pads[job.bytes] or ("x"):rep(job.bytes)
+  return { method = "note", params = { n = n, at = dozor.wall_ms(), sender = sender, pad = pads[job.bytes] } }
+end
+
+--- Calls `send(destination, message)` for each message of a batch. Returns the number of the next batch, if there is one.
+function M.each_of_batch(job, batch, sender, send)
+  local last = math.min(batch * job.batch, job.count)
+  for n = (batch - 1) * job.batch + 1, last do
+    send(job.to, message(job, n, sender))
+    if n % (job.count / M.BYSTANDERS) == 0 then
+      send(dozor.address("bystanders", ("%s-%d"):format(job.id, n)), job.collector)
+    end
+  end
+  return last < job.count and batch + 1 or nil
+end
+
+local function send(to, msg)
+  if type(to) == "table" and to.group then return dozor.groups.send(to.group, msg) end
+  dozor.cast(to, msg)
+end
+
+--- Sends one batch from the calling process, and returns the number of the next one.
+function M.send_batch(job, batch) return M.each_of_batch(job, batch, dozor.self(), send) end
+
+--- Calls `step(job, batch)`, which returns the number of the next batch, until there is none.
+function M.run(job, step)
+  local batch = 1
+  while batch do
+    batch = step(job, batch)
+    if job.gap_ms then dozor.sleep(job.gap_ms) end
+  end
+end
+
+return M

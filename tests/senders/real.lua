@@ -1,0 +1,31 @@
+--- real.lua - the table's column of programs, which need real time. run.sh runs this script on the first of two nodes.
+
+local cells = require "cells"
+local conditions = require "conditions"
+local dozor = require "dozor"
+local run = require "run"
+local wait = require "support.wait"
+
+local nodes = { dozor.node() }
+nodes[2] = wait.wait_until(function()
+  for _, node in ipairs(dozor.cluster.nodes()) do
+    if node.id ~= nodes[1] then return node.id end
+  end
+end)
+local starter = dozor.spawn("starter", {}, { node = nodes[2] })
+
+local function start_everywhere(spec)
+  dozor.call(starter, spec, "infinity")
+  dozor.supervisor.start_shared(spec)
+end
+
+dozor.load_plugin(assert(os.getenv "PLUGIN"))
+run.prepare(start_everywhere)
+
+local list = {}
+for _, condition in ipairs(conditions) do
+  for _, cell in ipairs(condition.is_simulated and {} or cells.of(condition, { "program" }, nodes)) do table.insert(list, cell) end
+end
+run.cells(list, start_everywhere)
+print(#list .. " passed, 0 failed")
+dozor.shutdown(0)

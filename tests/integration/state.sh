@@ -150,42 +150,103 @@ full_disk_delays_replies_but_loses_none() {
   expect full "answer $((stuck + 2))"
 }
 
-# Counts how often a file is flushed, in a file of its own: one byte each time.
-write count_flushes.c <<'C'
+# Adds a line to the file $FLUSHES for each flush: the inode of the flushed file, and its size.
+write note_flushes.c <<'C'
 #define _GNU_SOURCE
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 static int flush(long number, int fd)
 {
+    struct stat file;
     int log = open(getenv("FLUSHES"), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-    int result = (int)syscall(number, fd);
-    if (write(log, ".", 1) != 1)
+    if (fstat(fd, &file) != 0 || dprintf(log, "%llu %lld\n", (unsigned long long)file.st_ino, (long long)file.st_size) < 0)
         abort();
     close(log);
-    return result;
+    return (int)syscall(number, fd);
 }
 
 int fsync(int fd) { return flush(SYS_fsync, fd); }
 int fdatasync(int fd) { return flush(SYS_fdatasync, fd); }
 C
 
+# noting_flushes NAME COMMAND...: runs a function of lib.sh, whose programs note their flushes in NAME.flushes.
+noting_flushes() {
+  [ -e "$work/note_flushes.so" ] || cc -shared -fPIC -o "$work/note_flushes.so" "$work/note_flushes.c" || fail "cannot compile"
+  FLUSHES="$work/$1.flushes" LD_PRELOAD="$work/note_flushes.so" ASAN_OPTIONS="${ASAN_OPTIONS:-}:verify_asan_link_order=0" "${@:2}"
+}
+
 # flushes NAME [OPTION...]: how many there are while 30 changes are saved one after another.
 flushes() {
-  FLUSHES="$work/$1.flushes" LD_PRELOAD="$work/count_flushes.so" ASAN_OPTIONS="${ASAN_OPTIONS:-}:verify_asan_link_order=0" \
-    run 0 "$dozor" run --store "$work/$1" "${@:2}" "$work/count.lua" 30
+  noting_flushes "$1" run 0 "$dozor" run --store "$work/$1" "${@:2}" "$work/count.lua" 30
   expect out "answer 30"
-  wc -c <"$work/$1.flushes"
+  wc -l <"$work/$1.flushes"
 }
 
 each_change_is_synced_before_its_reply_unless_store_flush_is_off() {
-  cc -shared -fPIC -o "$work/count_flushes.so" "$work/count_flushes.c" || fail "cannot compile"
   local each once_a_second
   each="$(flushes each)" once_a_second="$(flushes seldom --store-flush false)"
   [ "$each" -ge 30 ] || fail "30 changes were flushed $each times"
   [ "$once_a_second" -lt 30 ] || fail "without it they were flushed $once_a_second times, so this shows nothing"
+}
+
+# locks.lua use|read|jam: changes 100 entities, reads them, or restarts one three times and then keeps running.
+write locks.lua <<'LUA'
+local dozor = require "dozor"
+local Lock = { uses = 0 }
+function Lock:use() self.uses = self.uses + 1 end
+function Lock:jam() error "jammed" end
+function Lock:read() return ("uses %d token %d"):format(self.uses, dozor.fencing_token()) end
+dozor.behaviors.register("lock", dozor.entity(Lock))
+dozor.supervisor.start_shared { name = "locks", child_template = { behavior = "lock" } }
+
+local locks = {}
+for i = 1, 100 do locks[i] = dozor.ref("locks", tostring(i), "infinity") end
+if arg[1] == "jam" then
+  for _ = 1, 3 do pcall(locks[1].jam, locks[1]) end
+  print(locks[1]:read())
+  dozor.receive()
+end
+
+if arg[1] == "use" then dozor.call_all(locks, "use", "infinity") end
+for _, lock in ipairs(locks) do print(lock:read()) end
+dozor.shutdown()
+LUA
+
+waking_an_entity_for_a_read_waits_for_no_disk() {
+  run 0 "$dozor" run --store "$work/woken" "$work/locks.lua" use
+  noting_flushes woken run 0 "$dozor" run --store "$work/woken" "$work/locks.lua" read
+  [ "$(grep -c "^uses 1 " "$work/out.log")" -eq 100 ] || fail "the entities were not read"
+  [ "$(wc -l <"$work/woken.flushes")" -lt 40 ] || fail "100 reads were flushed $(wc -l <"$work/woken.flushes") times"
+}
+
+# The power cut kills the host and its agent, and cuts the log back to its size at the last flush.
+power_cut_repeats_no_fencing_token_whatever_store_flush_says() {
+  local flush store flushed before uses after
+  for flush in true false; do
+    store="$work/cut-$flush"
+    run 0 "$dozor" run --store "$store" "$work/locks.lua" use
+    noting_flushes "cut-$flush" start "jammed-$flush" "$dozor" run --store "$store" --store-flush "$flush" "$work/locks.lua" jam
+    wait_until says "jammed-$flush" "uses 1 token" || fail "the entity does not reply"
+    kill -STOP "$started"
+    # shellcheck disable=SC2046 # there may be several agents
+    kill -9 $(agent_of "$started") "$started"
+    wait "$started" 2>/dev/null
+
+    flushed="$(sed -n "s/^$(stat -c %i "$store/locks.db-wal") //p" "$work/cut-$flush.flushes" | tail -n 1)"
+    flock "$store/locks.db.lock" truncate -s "${flushed:-0}" "$store/locks.db-wal"
+    rm "$store/locks.db-shm"
+
+    before="$(sed -n 's/^uses 1 token //p' "$work/jammed-$flush.log")"
+    run 0 "$dozor" run --store "$store" "$work/locks.lua" read
+    read -r _ uses _ after <"$work/out.log"
+    [ "$uses" -eq 1 ] || fail "with store_flush = $flush, an earlier change is lost"
+    [ "$after" -gt "$before" ] || fail "with store_flush = $flush, the token $after follows $before"
+  done
 }
 
 # A supervisor of rooms, told from outside what to do: one word a line.
@@ -745,6 +806,8 @@ run_tests \
   stopping_node_saves_the_checkpoints_of_a_well_filled_worker \
   large_state_is_logged_once_with_its_largest_field \
   each_change_is_synced_before_its_reply_unless_store_flush_is_off \
+  waking_an_entity_for_a_read_waits_for_no_disk \
+  power_cut_repeats_no_fencing_token_whatever_store_flush_says \
   shutdown_does_not_wait_for_an_unavailable_store \
   operator_can_view_move_and_delete_saved_state \
   child_is_pending_while_the_store_is_unavailable \

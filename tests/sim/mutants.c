@@ -178,6 +178,9 @@ static const struct replacement {
     /* Activations keep running after the lease has lapsed. */
     {"no_guard", "dozor.coordinator.lease_driver", "\"infinity\" or state.valid_until)",
      "\"infinity\" or state.id and \"infinity\" or 0)"},
+    /* A new reserve of fencing tokens is not flushed, so a power cut can repeat its tokens. */
+    {"unflushed_reserve", "dozor.store.sqlite.engine", "last = begin_writing(self, true)",
+     "last = begin_writing(self, false)"},
     /* Request ids do not outlive the process that saved them. */
     {"lost_ids", "dozor.store.sqlite.engine", "local token = new_token(self, key)",
      "local token = new_token(self, key) change(self, 'erase_requests', key)"},

@@ -143,9 +143,11 @@ local function replace_leases(records, old, new)
 end
 
 --- Opens the host's view of the store, which its agents share. The file is a log of the batches that change
---- records, each with the leases of that moment, and every host replays it.
+--- records, each with the leases of that moment and its writer's reserve of tokens, and every host replays
+--- it. The log is flushed when SQLite's would be, so a power cut can lose claims and releases.
 local function open_database()
-  local records, leases, check = sqlite.open_in_memory "simulated", {}, queue_check.new()
+  local records, leases, check = sqlite.open_in_memory("simulated", core.store_flush), {}, queue_check.new()
+  local token, reserve_end -- this host's reserve; see sqlite/engine.lua
   local run = core.sim_phase() and new_checked_run(check) or nil -- `dozor test` has no phases
   local file ---@type table
 
@@ -154,10 +156,21 @@ local function open_database()
   local function apply(entry)
     replace_leases(records, leases, entry.leases)
     leases = entry.leases
+    records.token, records.reserve_end = entry.token, entry.reserve_end
     return records:commit(entry.batch, run)
   end
 
   file = sim_file.open("store", apply)
+
+  local function write(entry)
+    entry.token, entry.reserve_end = token, reserve_end
+    local results = file:add(entry, false)
+    file:catch_up() -- a write that has failed may still have taken effect
+    if records.is_flushing then file:flush() end
+
+    token, reserve_end = records.token, results and records.reserve_end
+    return results
+  end
 
   local function attempt(batch)
     local entry = { batch = batch, leases = {} }
@@ -165,13 +178,15 @@ local function open_database()
       entry.leases[id] = true
     end
 
-    if not store_operations.only_reads(batch) then return file:add(entry, core.store_flush) end
+    if not store_operations.only_reads(batch) then return write(entry) end
     return file:is_writable() and apply(entry)
   end
 
   return {
     attempt = attempt,
-    flush = function() file:flush() end,
+    maintain = function()
+      if not core.store_flush then file:flush() end
+    end,
     start_watching = function() check:start_watching(catch_up) end,
   }
 end
@@ -181,7 +196,7 @@ local database
 --- Opens an engine for agent.lua.
 local function open(number)
   database = database or open_database()
-  local engine, attempt = { maintain = database.flush }, database.attempt
+  local engine, attempt = { maintain = database.maintain }, database.attempt
   local hangs_at_open = core.sim_hangs()
 
   --- Never returns. The batch is lost, applied at once, or applied late, even after the agent was replaced.

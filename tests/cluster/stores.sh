@@ -29,6 +29,7 @@ WATCH_START_S=45
 declare -A machine_of folder_of id_of program_of pid_of
 nodes=()
 shared_paths=()
+root=a # the node of an ordinary supervisor
 
 in_network() { nsenter --net="/run/netns/machine$1" "${@:2}"; } # in_network MACHINE COMMAND...
 
@@ -135,7 +136,7 @@ store_of() { # store_of NODE first|again
 
 launch() { # launch NODE first|again
   local node="$1" location options=() command
-  local variables=("NAME=$node" "CHILD=$child" "MEET=$meet" "ALL=$(ids)")
+  local variables=("NAME=$node" "CHILD=$child" "MEET=$meet" "ALL=$(ids)" "ROOT=$root")
 
   location="$(store_of "$@")"
   [ -z "$location" ] || variables+=("DOZOR_STORE=$location")
@@ -168,6 +169,11 @@ kill_node() { # kill_node NODE
   local signal=KILL
   [ "$meet" != laptop ] || signal=TERM # that process is the launcher, which must stop its nodes
   { kill -s "$signal" "${pid_of[$1]}" && wait "${pid_of[$1]}"; } 2>/dev/null
+}
+
+kill_cluster() {
+  local node
+  for node in "${nodes[@]}"; do kill_node "$node"; done
 }
 
 has_logged() { grep -qE "$1" "$work"/node-?.log; }
@@ -224,10 +230,10 @@ all_reply() {
   [ ${#unanswered[@]} -eq 0 ]
 }
 
-# An ordinary supervisor ends with a. A shared one can run as long as any node does.
+# An ordinary supervisor ends with its node. A shared one can run as long as any node does.
 can_reply() {
   local node
-  has_shared_supervisor || [ "$child" = rival ] || is_running a || return 1
+  has_shared_supervisor || [ "$child" = rival ] || is_running "$root" || return 1
   for node in "${nodes[@]}"; do is_running "$node" && return; done
   return 1
 }
@@ -284,7 +290,7 @@ start_cluster() {
 
 upgrade_cluster() {
   local node
-  for node in "${nodes[@]}"; do kill_node "$node"; done
+  kill_cluster
   for node in "${nodes[@]}"; do
     program_of[$node]="$dozor"
     launch "$node" first
@@ -321,6 +327,41 @@ restart_node() { # restart_node NODE
   await_reply "$watch_s" is_refused_after_restart
 }
 
+# start_nodes STEP NODE...
+start_nodes() {
+  local node
+  for node in "${@:2}"; do launch "$node" first; done
+  begin_step "$1"
+  await_reply "$WATCH_START_S" is_refused
+}
+
+# Gives b a copy of the state directory of a, which then saves more changes, and makes b the supervisor's node.
+run_beside_stale_copy() {
+  local copy="$work/machine2/x/dozor-state"
+  kill_cluster
+  rm -rf "$copy"
+  flock "$work/machine1/x/dozor-state/cluster.db.lock" cp -r "$work/machine1/x/dozor-state" "$copy" || fail "cannot copy the state"
+  start_nodes "after the copy" a b c
+
+  kill_cluster
+  root=b
+  start_nodes "with the supervisor beside the copy" a b c
+
+  # `dozor state keep` is the way out, and accepts the loss of the later changes.
+  kill_cluster
+  on b "$dozor" state keep >/dev/null || fail "dozor state keep fails"
+  acknowledged=1
+  start_nodes "after dozor state keep" b
+}
+
+# Starts only b, which has never opened the file on the shared volume.
+run_without_first_user() {
+  kill_cluster
+  ! grep -q "^by ${id_of[b]}" "$work/project/dozor-state/cluster.db.here" || fail "b has opened the file, so this shows nothing"
+  root=b
+  start_nodes "without the file's first user" b
+}
+
 run_row() { # run_row NUMBER COLUMN...
   local victim
   read -r number start meet layout store child when want _ <<<"$*"
@@ -329,6 +370,8 @@ run_row() { # run_row NUMBER COLUMN...
   start_cluster
 
   case "$when" in
+    copied) run_beside_stale_copy && pass "never replied from the copy" ;;
+    b-only) run_without_first_user && pass "kept $acknowledged changes" ;;
     old,new) upgrade_cluster ;;
     old,*) roll_cluster "$dozor" && roll_cluster "$OLD_DOZOR" && roll_cluster "$dozor" ;;
   esac

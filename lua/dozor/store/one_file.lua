@@ -1,9 +1,11 @@
 --- one_file.lua - the rules by which a cluster of `dozor up` has at most one SQLite file. A node opens its
---- file only if the file has records, or if all nodes that it knows have agreed to a new one. A node of any
---- other folder never opens a store. routing/home_process.lua carries the questions between the nodes.
+--- file only if the file has records and is not another machine's copy, or if all nodes that it knows have
+--- agreed. A node of any other folder never opens a store. routing/home_process.lua carries the questions
+--- between the nodes.
 ---
 --- A folder remembers what it knows in notes beside NAME.db:
----   NAME.db.here       the file is the cluster's, even if it is empty or does not exist yet
+---   NAME.db.here       the file is the cluster's, even if it is empty or does not exist yet. It also has
+---                      "by NODE" for each node that has opened it, and "as INODE BIRTH_TIME" for the file.
 ---   NAME.db.elsewhere  the node that has been seen to have the file, and then the others of its folder
 ---   NAME.db.asked      the nodes that have asked to create the file. One may have done so, and then have
 ---                      crashed before it could tell anybody, so no file is created without their answers.
@@ -17,6 +19,7 @@ local location = require "dozor.store.location"
 local notes = require "dozor.store.sqlite.notes"
 local outsiders = require "dozor.cluster.outsiders"
 local runtime_settings = require "dozor.runtime.settings"
+local users = require "dozor.store.sqlite.users"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -140,11 +143,42 @@ local function settle(note)
   return runtime_settings.fixed("has_cluster_file", function() return true end)
 end
 
+local function host_of(node) return node:match "@(.*):" end
+
+--- Returns the note's line that identifies the file, or nil if there is no file. Every machine that mounts a
+--- volume gets the same line, but a copy has another one.
+local function identity_line()
+  local stat = require("luv").fs_stat(path_of "")
+  return stat and ("as %.0f %d.%09d\n"):format(stat.ino, stat.birthtime.sec, stat.birthtime.nsec)
+end
+
+--- Whether the file may be a copy of one that has changed since: only listed nodes of other machines have
+--- opened it, and nothing shows that they have opened this very file. This node then asks as if it had no
+--- file. Raises `overloaded` if no descriptor is free.
+---@param note string the text of NAME.db.here
+local function may_be_copy(note)
+  local identity = identity_line()
+  if not identity or note:find(identity, 1, true) then return false end
+
+  local has_opener = false
+  for node in note:gmatch "%f[^\n%z]by (%S+)" do
+    if host_of(node) == host_of(layout().id) or not M.is_known(node) then return false end
+
+    -- Some shared file systems give each machine its own inode numbers.
+    local is_user, err = users.includes(path_of "", node)
+    descriptors.check(err)
+    if is_user then return false end
+    has_opener = true
+  end
+  return has_opener
+end
+
 --- Raises `overloaded` if no descriptor is free.
 local function look_for_file()
   if runtime_settings.fixed "has_cluster_file" then return true end
 
   local note, has_file = read ".here", exists ""
+  if note and may_be_copy(note) then return false end
   if note and (has_file or not note:find(notes.OPENED, 1, true)) then return settle(note) end
   if not has_file then return false end
 
@@ -185,10 +219,17 @@ function M.store_id()
   return (require("dozor.store.sqlite.engine").read_file(path_of "", core.store_prefix, read_id))
 end
 
---- Notes that the file exists, so that the node does not create it again if it is deleted.
+--- Notes that the file exists, so that the node does not create it again if it is deleted. Also notes which
+--- node has opened which file, so that another machine can recognise a copy.
 function M.note_opened()
-  local note = M.APPLIES and patiently(read, ".here")
-  if note and not note:find(notes.OPENED, 1, true) then patiently(write, ".here", note .. notes.OPENED) end
+  local old = M.APPLIES and patiently(read, ".here")
+  if not old then return end
+
+  local note = old:gsub("%f[^\n%z]as [^\n]*\n", "")
+  for _, line in ipairs { notes.OPENED, ("by %s\n"):format(layout().id), identity_line() } do
+    if not note:find(line, 1, true) then note = note .. line end
+  end
+  if note ~= old then patiently(write, ".here", note) end
 end
 
 --- Returns the node that is known to have the file, followed by the other nodes of its folder.
@@ -270,10 +311,11 @@ local function find_store(answers)
   local is_up = seen_on == core.node() or answers[seen_on]
   local state = is_up and "no longer has it;"
     or "is not connected; start it. If it is lost for good, remove it from every node's config. Then"
-  local text = "the cluster's SQLite file was on %s, which %s stop this node and run %s, or run %s to begin "
-    .. "with no state"
+  local text = "the cluster's SQLite file was on %s, which %s stop this node and run %s, or run %s to %s"
+  local has_copy = exists ".here" and exists ""
+  local outcome = has_copy and "use this folder's copy, which may be outdated" or "begin with no state"
   local restore = M.keep_command():gsub("state keep", "state restore BACKUP", 1)
-  return { cause = text:format(seen_on, state, restore, M.keep_command()) }
+  return { cause = text:format(seen_on, state, restore, M.keep_command(), outcome) }
 end
 
 --- Returns a node whose answer is needed, and has not come.

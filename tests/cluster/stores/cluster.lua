@@ -1,4 +1,5 @@
 -- The config of a row. CHILD and MEET are columns of ../stores.txt, and NODES lists the ids that this node knows.
+-- ROOT names the node of the ordinary supervisor, by default a.
 -- The last release runs this folder too, so its files may use only what that release has.
 local kind, meet = os.getenv "CHILD", os.getenv "MEET"
 
@@ -11,7 +12,7 @@ local function supervisors_of(name)
     local discovery = { id = "dns", behavior = "dns_discovery", args = { { name = "peers", every_ms = 300 } } }
     table.insert(supervisors, { children = { discovery } })
   end
-  if kind == "rival" or (name == "a" and kind ~= "shared" and not has_script) then
+  if kind == "rival" or (name == (os.getenv "ROOT" or "a") and kind ~= "shared" and not has_script) then
     table.insert(supervisors, "totals")
   end
   return #supervisors > 0 and supervisors or nil

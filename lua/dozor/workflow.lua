@@ -98,7 +98,7 @@ function handle.retry(turn, request)
   if err then return err end
 
   local journal = journals.of(assert(rows))
-  if request.name then return driver.rerun(turn, journal, request.name) end
+  if request.name then return driver.rerun(turn, journal, request) end
   return machine.reopen(turn, journal.steps[#journal.steps])
 end
 
@@ -241,12 +241,12 @@ local function on_alarm(definition, state)
   turn.expires_until = turn.run.wake_at
   retention.redact_page(turn)
 
-  if not turn.workflow.status and turn.now >= (turn.run.forget_at or 0) then
+  if not turn.workflow.status and turn.now >= machine.unstarted_until(turn.run, definition.keep_ms) then
     driver.load_journal(turn)
     steps.act(
       turn,
       "warn_of_signals",
-      "a workflow was not started within a day, so its messages were dropped"
+      "a workflow was not started within its keep_ms, so its messages were dropped"
     )
     turn.run.forgets_at_end = true
   end

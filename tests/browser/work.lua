@@ -30,6 +30,12 @@ dozor.behaviors.register("refund", dozor.workflow { signals = { approval = {} },
   flow.step("pay_back", function() assert(is_bank_open or refund.is_free, HOSTILE) end, { max_attempts = 2, backoff = { first_ms = 1 } })
 end })
 
+dozor.behaviors.register("batch", dozor.workflow { run = function(flow, batch)
+  if batch.is_part then return batch.is_good or flow.fail "refused" end
+  flow.wait "approval"
+  flow.children("pay all", "batches", { { is_part = true, is_good = batch.has_good_part }, { is_part = true } })
+end })
+
 dozor.supervisor.start_shared { name = "accounts", child_template = { behavior = "account" }, idle_timeout_ms = 100 }
 dozor.supervisor.start_shared { name = "refunds", child_template = { behavior = "refund" } }
 local server = dozor.spawn("http_server", { { port = 0, behavior = "dashboard", args = { { key = "k", read_key = "r" } } } })
@@ -128,6 +134,17 @@ assert(dozor.count("refunds", { { "workflow.status", "=", "failed" } }) == 30, "
 click(".yes", "Yes, retry 20")
 see(".result", "retried 20 workflows")
 see(".chips a", "10 failed")
+
+step "a workflow that only --from can retry shows that command"
+dozor.supervisor.start_shared { name = "batches", child_template = { behavior = "batch" } }
+for id, advice in pairs { whole = "--from STEP. If that repeats a wait that has taken a signal", partial = "--from 'pay all'" } do
+  local batch = dozor.ref("batches", id, "infinity") ---@type any
+  batch:start { has_good_part = id == "partial" }
+  dozor.call(dozor.address("batches", id), { signal = "approval" }, "infinity")
+  assert(not pcall(batch.result, batch))
+  page:run("location.hash = arguments[0]", "entity=batches/" .. id)
+  see(".calm", ("dozor workflows retry batches/%s %s"):format(id, advice))
+end
 
 step "the pages fit a phone"
 page:resize(400, 900)

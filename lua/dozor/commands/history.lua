@@ -43,6 +43,7 @@ local function workflow_parts(row, label)
 
   if row.type == "start" and row.run > 1 then add("run %d", row.run) end
   if row.from then add("from the step %s", text.line(row.from, SHOWN_BYTES)) end
+  if row.signals then add("signals: %s", row.signals) end
   if row.to or row.supervisor then add("to %s", row.to or row.supervisor) end
   if row.items then add("%s", workflow_view.items_text(row.items)) end
   for _, field in ipairs(WORKFLOW_VALUES) do

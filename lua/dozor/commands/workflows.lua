@@ -20,7 +20,7 @@ local M = {}
 local SAMPLE = 1000 -- how many records are read at a time
 local SAMPLE_MS, COUNT_MS = 5000, 3000 -- for a supervisor's first records, and for all its other queries
 local CAUSES, SHOWN_CAUSES = 20, 3
-local ACTION_OPTIONS = { "failed", "stuck", "where", "all", "from", "rate", "dry-run" }
+local ACTION_OPTIONS = { "failed", "stuck", "where", "all", "from", "signals", "rate", "dry-run" }
 
 --- In the order of their importance, because the time may not suffice for all.
 local GROUPS = { "stuck", "failed", "running", "waiting", "paused", "cancelled", "done" }

@@ -21,6 +21,7 @@ local QUERY_MS = 10 * 60 * 1000 -- one page may need a scan of all records
 local PROGRESS_MS = 2000
 local LISTED = 20
 local MAX_LOST_CALLS = 100 -- in a row; the cluster is then unlikely to answer the others
+local ERROR_BYTES = 400 -- a refusal may name a step and a signal, of 100 bytes each, before its advice
 
 local UNFINISHED, FAILED, STUCK = workflow_records.UNFINISHED, workflow_records.FAILED, workflow_records.STUCK
 
@@ -111,6 +112,10 @@ local function check_filters(action, options, path)
   if options.from and (action ~= "retry" or options.stuck or not (path or options.failed)) then
     serve.refuse "--from is valid only with retry, and needs an ID or --failed"
   end
+  if options.signals and not options.from then serve.refuse "--signals is valid only with --from" end
+  if options.signals and options.signals ~= "again" and options.signals ~= "drop" then
+    serve.refuse "--signals must be again or drop"
+  end
 end
 
 --- Returns the conditions of each query, because a query has no "or".
@@ -132,7 +137,7 @@ end
 -- ------------------------------------------------------------------------------------------------- acting --
 
 local function note_error(result, path, err)
-  local words, entry = workflow_records.error_text(err, 160), nil
+  local words, entry = workflow_records.error_text(err, ERROR_BYTES), nil
   for _, other in ipairs(result.errors) do
     if other.text == words then entry = other end
   end
@@ -149,8 +154,8 @@ end
 
 ---@param run dozor.commands.BulkRun
 local function call_batch(run, batch)
-  local from = run.client.options.from
-  local message = from and { retry = { from = from } } or ACTIONS[run.action].message
+  local from, signals = run.client.options.from, run.client.options.signals
+  local message = from and { retry = { from = from, signals = signals } } or ACTIONS[run.action].message
   local function call(path) address.call_once("<@" .. path .. ">", message) end
 
   for i, outcome in ipairs(nodes.at_once(batch, call, "infinity")) do
@@ -259,6 +264,7 @@ function M.run(client)
 
   if not options["dry-run"] then
     local words = util.append(filter_words(options), { options.from and "--from " .. options.from })
+    util.append(words, { options.signals and "--signals " .. options.signals })
     client.audit("workflows " .. action, path or supervisor, words[1] and table.concat(words, " "))
   end
   if path then

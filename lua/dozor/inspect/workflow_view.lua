@@ -5,6 +5,7 @@
 local core = require "dozor.core"
 local count_attempts = require("dozor.workflow.steps").count_attempts
 local history = require "dozor.durable.history"
+local journals = require "dozor.workflow.journal"
 local json = require "dozor.json"
 local key_of = require("dozor.workflow.steps").key_of
 local lost_children = require "dozor.inspect.lost_children"
@@ -42,6 +43,7 @@ local ERROR_BYTES = 1000
 ---@field children { path: string, status: string }[] the first of them; "lost" if one will never report
 ---@field can_retry boolean
 ---@field can_retry_from boolean it has failed, and can run again from one of its steps
+---@field partial_batch? string its last step, if a retry from there keeps the children that have succeeded
 
 ---@class dozor.inspect.Step
 ---@field name string
@@ -200,6 +202,9 @@ local function describe(path, workflow)
   add_children(view, path, workflow)
   view.can_retry = can_retry(workflow, view)
   view.can_retry_from = run.steps > 0 and extent ~= "expired" and not machine.retry_error(workflow)
+
+  local last = view.steps[#view.steps]
+  view.partial_batch = view.can_retry_from and journals.is_partial_batch(last) and last.name or nil
   return view
 end
 
@@ -311,6 +316,18 @@ local function print_children(out, workflow)
   out(text.columns(rows))
 end
 
+local function print_rerun(out, path, workflow)
+  local command = ("dozor workflows retry %s --from"):format(text.quoted(path))
+  if workflow.partial_batch then
+    local step = text.quoted(workflow.partial_batch)
+    return out("  to run only the children that have not succeeded: %s %s\n", command, step)
+  end
+
+  out("  to run it again from a step: %s STEP\n", command)
+  if not workflow.taken_signals[1] then return end
+  out "    if that repeats a wait that has taken a signal, add --signals again or --signals drop\n"
+end
+
 local function print_advice(out, path, workflow)
   local function advise(purpose, action)
     out("  %s: dozor workflows %s %s\n", purpose, action, text.quoted(path))
@@ -318,9 +335,7 @@ local function print_advice(out, path, workflow)
 
   if workflow.status == "paused" then advise("to let it continue", "resume") end
   if workflow.can_retry then advise("to try again now", "retry") end
-  if workflow.can_retry_from and not workflow.can_retry then
-    out("  to run it again from a step: dozor workflows retry %s --from STEP\n", text.quoted(path))
-  end
+  if workflow.can_retry_from and not workflow.can_retry then print_rerun(out, path, workflow) end
   local has_lost_child = workflow.children[1] and workflow.children[1].status == "lost"
   if has_lost_child or workflow_records.is_stuck(workflow) then advise("to give it up", "abort") end
 end

@@ -56,6 +56,7 @@ M.INTERNAL = true
 ---@class dozor.workflow.Request a message that has been checked
 ---@field operation string a built-in operation, or "signal"
 ---@field name? string of the signal, of the field that `await` waits for, or of the step for `retry`
+---@field signals? "again"|"drop" whether the new run of `retry` gets the signals that the repeated steps took
 ---@field after? string the revision whose end `await` waits for
 ---@field value? any the input, or the signal's value
 ---@field bytes? integer the size of `value`
@@ -167,9 +168,16 @@ local function only_option(options, name)
 end
 
 local function read_retry(options)
-  local from = only_option(options, "from")
-  if M.is_name(from) then return { operation = "retry", name = from } end
-  return nil, refusal("invalid_input", "the argument of 'retry' must be { from = the name of a step }")
+  local others = type(options) == "table" and util.merge({}, options) or {}
+  local signals = others.signals
+  if signals == "again" or signals == "drop" then others.signals = nil end
+
+  local from = only_option(others, "from")
+  if M.is_name(from) then return { operation = "retry", name = from, signals = signals } end
+
+  local text = "the argument of 'retry' must be { from = the name of a step }, "
+    .. 'and may also have signals = "again" or "drop"'
+  return nil, refusal("invalid_input", text)
 end
 
 local function read_await(definition, field)

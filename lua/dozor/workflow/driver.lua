@@ -439,33 +439,57 @@ local function continue_as_new(turn, input)
   M.set_state(turn, replays.initial_state(turn.definition, input))
 end
 
---- Begins a new run with the failed run's outcomes before the last step with this name. Returns its refusal.
----@param turn dozor.workflow.Turn
----@param old dozor.workflow.Journal of the failed run
----@param name string
----@return table? err
-function M.rerun(turn, old, name)
-  local rows, bytes = old:rows_before(name), 0
-  if not rows then
-    local names = util.sorted_keys(old.by_name)
-    local known = names[1] and table.concat(util.first(names, LISTED_STEPS), ", ") or "none"
-    local text = "the run has no step '%s'; it has %s%s"
-    return {
-      code = "invalid_input",
-      message = text:format(name, known, #names > LISTED_STEPS and ", ..." or ""),
-    }
-  end
+local function unknown_step(journal, name)
+  local names = util.sorted_keys(journal.by_name)
+  local known = names[1] and table.concat(util.first(names, LISTED_STEPS), ", ") or "none"
+  local text = "the run has no step '%s'; it has %s%s"
+  return {
+    code = "invalid_input",
+    message = text:format(name, known, #names > LISTED_STEPS and ", ..." or ""),
+  }
+end
 
+--- There is no default: a payment must count again, but an approval may be meant for the old results only.
+local function undecided_signals(name, taken)
+  local others = taken[2] and (" and %d more"):format(#taken - 1) or ""
+  local text = "a retry from the step '%s' would discard the signal '%s'%s, which the failed run has taken; "
+    .. 'choose signals = "again" or "drop" (--signals)'
+  return { code = "invalid_input", message = text:format(name, taken[1].name, others) }
+end
+
+local function stored_size(rows)
+  local bytes = 0
   for _, row in ipairs(rows) do
     bytes = bytes + core.stored_size(core.pack(row))
   end
-  if bytes > RERUN_BYTES then
-    local text = "the results before the step '%s' are more than 8 MiB; retry from an earlier step"
+  return bytes
+end
+
+--- Begins a new run with the failed run's outcomes before the step that a `retry` names. Returns its refusal.
+---@param turn dozor.workflow.Turn
+---@param old dozor.workflow.Journal of the failed run; it is changed
+---@param request dozor.workflow.Request
+---@return table? err
+function M.rerun(turn, old, request)
+  local name = assert(request.name)
+  local rows = old:rows_before(name)
+  if not rows then return unknown_step(old, name) end
+
+  local taken = request.signals ~= "drop" and old:signals_from(name) or {}
+  if taken[1] and not request.signals then return undecided_signals(name, taken) end
+
+  if stored_size(rows) + stored_size(taken) > RERUN_BYTES then
+    local text = "a retry from the step '%s' would keep more than 8 MiB of results and signals; "
+      .. "an earlier step keeps fewer results, but repeats all later steps and children"
     return { code = "too_large", message = text:format(name) }
   end
 
+  -- The taken signals wait again, among the others, in the order in which all of them came.
+  util.append(old.waiting, taken)
+  table.sort(old.waiting, function(a, b) return a.number < b.number end)
+
   set_journal(turn, journals.new())
-  machine.begin_rerun(turn, old, rows, name)
+  machine.begin_rerun(turn, old, rows, request)
 end
 
 local function finish(turn, command)

@@ -79,8 +79,25 @@ function Journal:add(row)
   if add[row.type] then add[row.type](self, row) end
 end
 
---- Returns the rows that a replay needs for the steps before the last one with this name, or nil if there is
---- no such step. They are shallow copies, for another run.
+--- Whether a step that has ended is a list of children of which some, but not all, have succeeded.
+---@param step? dozor.workflow.Row|dozor.inspect.Step
+---@return boolean
+function M.is_partial_batch(step)
+  local items = step and step.kind == "children" and step.items
+  return items and items.done > 0 and items.done < items.total or false
+end
+
+--- Returns the last step if it has this name, and is a partial batch. A retry from it keeps the children that
+--- have succeeded, because no later step can have compensated them.
+---@param name string
+---@return dozor.workflow.Row?
+function Journal:partial_batch(name)
+  local last = self.steps[#self.steps]
+  if M.is_partial_batch(last) and last.name == name then return last end
+end
+
+--- Returns the rows that a replay needs for the steps before the last one with this name, and the successful
+--- items of a `partial_batch`, or nil if there is no such step. They are shallow copies, for another run.
 ---@param name string
 ---@return dozor.workflow.Row[]?
 function Journal:rows_before(name)
@@ -96,7 +113,24 @@ function Journal:rows_before(name)
     end
     add_copy(step)
   end
+
+  local items = self:partial_batch(name) and self.items_of[#self.steps] or {}
+  for _, index in ipairs(util.sorted_keys(items)) do
+    if items[index].status == "done" then add_copy(items[index]) end
+  end
   return rows
+end
+
+--- Returns the signals that the last step with this name and the later ones have taken, in that order.
+---@param name string of a step that exists
+---@return dozor.workflow.Row[]
+function Journal:signals_from(name)
+  local indexes, signals = self.by_name[name], {}
+  for index = indexes[#indexes], #self.steps do
+    local number = self.steps[index].signal
+    if number then table.insert(signals, self.signals[number]) end
+  end
+  return signals
 end
 
 --- Returns the rows that the record counts for its run, or nil if the history lacks some of them. Waits for

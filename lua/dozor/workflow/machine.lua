@@ -2,6 +2,7 @@
 --- next turn. See steps.lua, which decides about the current step. A function that returns an error has
 --- changed nothing.
 
+local journals = require "dozor.workflow.journal"
 local steps = require "dozor.workflow.steps"
 local util = require "dozor.runtime.util"
 
@@ -10,7 +11,7 @@ local M = {}
 local act, append = steps.act, steps.append
 
 local MAX_SIGNALS, MAX_SIGNAL_BYTES = 1000, 4 * 1024 * 1024
-local EARLY_MS = 24 * 3600 * 1000 -- how long messages wait for the start
+local EARLY_MS = 24 * 3600 * 1000 -- messages wait at least this long for the start
 local START_POLL_MS = 1000 -- how often a step checks whether its node has started
 local FIRST_WATCH_MS, LONGEST_WATCH_MS = 3000, 30000
 local HAS_ENDED = { done = true, failed = true, cancelled = true }
@@ -47,7 +48,8 @@ M.HAS_ENDED = HAS_ENDED
 ---@field failure? "step"|"other"
 ---@field keep_history_ms? number the `history.keep_ms` under which the workflow has failed
 ---@field forgets_at_end? true
----@field forget_at? number when an unstarted workflow is deleted, or a finished one at the earliest
+---@field forget_at? number the earliest time to delete an unstarted or a finished workflow; may be infinite
+---@field early_at? number when the last message came before the start; dozor 1.2 did not save it
 ---@field redacting? { after: integer, through: integer } the rows that `history.redact` has yet to change
 ---@field wake_at? number the time of the alarm
 ---@field is_moving? true the last process has left work for the next one
@@ -60,9 +62,23 @@ function M.new(now)
   return { dozor_run = run }
 end
 
---- Each message that comes before the start gets the whole time.
+--- Returns when a workflow that has not been started is deleted, with its messages. It is kept like a
+--- finished one: for the current `keep_ms`, and also for the one under which its last message came.
+---@param run dozor.workflow.Run
+---@param keep_ms? number nil keeps the workflow
+---@return number
+function M.unstarted_until(run, keep_ms)
+  local forget_at = run.forget_at or math.huge
+  local early_at = run.early_at or forget_at - EARLY_MS
+  return math.max(forget_at, early_at + (keep_ms or math.huge))
+end
+
+--- Each message that comes before the start gets the whole time. `forget_at` is never nil here, because a
+--- node of dozor 1.2 would take that for a time that has passed.
 local function keep_for_start(decision)
-  if not decision.workflow.status then decision.run.forget_at = decision.now + EARLY_MS end
+  if decision.workflow.status then return end
+  decision.run.early_at = decision.now
+  decision.run.forget_at = decision.now + math.max(decision.definition.keep_ms or math.huge, EARLY_MS)
 end
 
 ---@param workflow dozor.workflow.Saved
@@ -96,6 +112,10 @@ end
 ---@param last? dozor.workflow.Row
 local function last_step_error(last)
   local advice = last and "; retry it from a step" or ""
+  if last and journals.is_partial_batch(last) then
+    advice = ("; retry it from the step '%s', which keeps the children that have succeeded"):format(last.name)
+  end
+
   if not last or last.status ~= "failed" then
     return already_finished("the workflow has ended, and its last step has not failed%s", advice)
   end
@@ -224,13 +244,23 @@ function M.begin_next_run(decision, input, version, waiting)
   end
 end
 
+--- `begin_next_run` gives the waiting signals new numbers. Returns the greatest new number among those that
+--- have at most this number now, or one below all new numbers.
+local function renumbered(run, waiting, number)
+  local count = 0
+  for _, signal in ipairs(waiting) do
+    if signal.number <= number then count = count + 1 end
+  end
+  return run.last_signal + count
+end
+
 --- Continues a failed workflow in a new run, which gives the repeated steps new keys. A cancellation stays
 --- in effect, and is raised again if the step that has raised it is repeated.
 ---@param decision dozor.workflow.Decision
 ---@param old dozor.workflow.Journal of the failed run; its waiting signals may be changed
 ---@param rows dozor.workflow.Row[] those that the new run keeps
----@param name string of the first step that is repeated
-function M.begin_rerun(decision, old, rows, name)
+---@param request dozor.workflow.Request its `name` is the first step that is repeated
+function M.begin_rerun(decision, old, rows, request)
   local workflow, run, start = decision.workflow, decision.run, assert(old.start)
   workflow.ended_at, workflow.error = nil, nil
   run.failure, run.has_final_step, run.forget_at, run.keep_history_ms = nil, nil, nil, nil
@@ -244,6 +274,7 @@ function M.begin_rerun(decision, old, rows, name)
 
   -- A second cancellation is meant for the run after `continue_as_new`, and not for this one.
   local next_cancel = run.next_cancel
+  if next_cancel then next_cancel.last_signal = renumbered(run, old.waiting, next_cancel.last_signal) end
   run.next_cancel = nil
   M.begin_next_run(decision, start.input, start.version, old.waiting)
   run.next_cancel = next_cancel
@@ -253,7 +284,14 @@ function M.begin_rerun(decision, old, rows, name)
     if row.type == "step" then run.steps = run.steps + 1 end
     if row.type == "step" and row.status == "cancelled" then workflow.cancellation = "raised" end
   end
-  append(decision, { type = "retry", from = name })
+  append(decision, { type = "retry", from = request.name, signals = request.signals })
+
+  -- The step is opened here, with its old hash, so that the replay must ask for the list to which the kept
+  -- items belong. Otherwise a changed list would get the results of other inputs.
+  local batch = old:partial_batch(assert(request.name))
+  if not batch then return end
+  run.step, workflow.step = steps.new(batch, decision.now), batch.name
+  run.step.items.done = batch.items.done
 end
 
 --- Records that `run` cannot continue. The workflow keeps its place, and is replayed after a pause.
@@ -277,7 +315,7 @@ function M.start(decision, input, origin)
   decision.workflow.began_at = decision.now
   decision.workflow.parent = origin.parent
   decision.run.key = origin.key
-  decision.run.forget_at = nil
+  decision.run.forget_at, decision.run.early_at = nil, nil
   begin_run(decision, input, origin.version)
 end
 
@@ -390,7 +428,9 @@ end
 ---@return table?
 function M.retry_error(workflow)
   if workflow.status ~= "failed" then return already_finished("the workflow is %s", workflow.status) end
-  if workflow.parent then return already_finished "the workflow has reported its failure to its parent" end
+  if workflow.parent then
+    return already_finished "the workflow has reported its failure to its parent; retry the parent instead"
+  end
   if workflow.dozor_run.is_final then
     return already_finished "the workflow has been aborted, or its history has been redacted"
   end

@@ -153,7 +153,7 @@ end
 local function time_to_forget(turn)
   local workflow, run, keep_ms = turn.workflow, turn.run, turn.definition.keep_ms
   if run.forgets_at_end then return turn.now end
-  if not workflow.status then return run.forget_at or math.huge end
+  if not workflow.status then return machine.unstarted_until(run, keep_ms) end
 
   local has_just_ended = workflow.ended_at == turn.now
   if keep_ms and has_just_ended then run.forget_at = run.forget_at or turn.now + keep_ms end

@@ -281,15 +281,37 @@ test("a message from dozor.send is reported, because it reaches no wait", functi
   test.equal({ count, first:match "has dropped a message", get().workflow.status }, { 1, "has dropped a message", "waiting" })
 end)
 
-test("messages that come before the start are dropped a day after the last one", function()
-  define(print)
-  dozor.enqueue(order(), { signal = "ready" })
-  dozor.sleep(DAY_MS - 5000)
-  dozor.enqueue(order(), { signal = "go" })
-  dozor.sleep(DAY_MS - 5000)
-  test.equal({ dozor.count "orders", W.summary() }, { 1, "signal ready, signal go" })
-  dozor.sleep(10000)
-  test.equal(dozor.count "orders", 0)
+test("without keep_ms, a signal waits for the start for longer than a history is kept", function()
+  W.define(function(flow) return flow.wait("paid", 1000) end, { history = { keep_ms = 60000 } })
+  dozor.enqueue(order(), { signal = "paid", value = 5 })
+  dozor.sleep(2 * DAY_MS)
+  W.ref():start()
+  test.equal(W.ended().workflow.result, 5)
+end)
+
+for keep_ms, kept_ms in pairs { [1000] = DAY_MS, [DAY_MS + 60000] = DAY_MS + 60000 } do
+  test(("with a keep_ms of %d, early messages are dropped %d ms after the last one"):format(keep_ms, kept_ms), function()
+    W.define(print, { keep_ms = keep_ms })
+    dozor.enqueue(order(), { signal = "ready" })
+    dozor.sleep(kept_ms - 5000)
+    dozor.enqueue(order(), { signal = "go" })
+    dozor.sleep(kept_ms - 5000)
+    test.equal({ dozor.count "orders", W.summary() }, { 1, "signal ready, signal go" })
+    dozor.sleep(10000)
+    test.equal(dozor.count "orders", 0)
+  end)
+end
+
+test("an early signal is kept once its workflow's keep_ms has been removed", function()
+  local function run(flow) return flow.wait("paid", 1000) end
+  W.define(run, { keep_ms = 1000 })
+  dozor.enqueue(order(), { signal = "paid", value = 5 })
+  dozor.sleep(5000)
+
+  W.deploy(dozor.workflow { run = run })
+  dozor.sleep(DAY_MS + 60000)
+  W.ref():start()
+  test.equal(W.ended().workflow.result, 5)
 end)
 
 test("result raises the failure, and neither it nor await is saved with an automatic id", function()

@@ -5,7 +5,7 @@ local dozor = require "dozor"
 local test = require "dozor.test"
 local W = require "workflows"
 
-local function retry_from(name) return W.ref():retry { from = name } end
+local function retry_from(name, signals) return W.ref():retry { from = name, signals = signals } end
 
 local function counts()
   local by_id = {}
@@ -113,7 +113,8 @@ test("items, taken signals and the version survive a replay, and a repeated wait
   W.ended()
 
   repair()
-  retry_from "grant" -- its last use
+  test.raises("the signal 'grant' and 1 more", retry_from, "grant") -- its last use
+  retry_from("grant", "drop")
   dozor.sleep(5000)
   test.equal(W.get().workflow, { status = "waiting", step = "grant" })
   W.signal("grant", "e")
@@ -138,6 +139,233 @@ for from, expected in pairs { approval = "raised again", index = "kept" } do
   end)
 end
 
+-- ------------------------------------------------------------------------------------------------ signals --
+
+test("a retry that would discard a payment is refused, and each retry with 'again' gets it once", function()
+  local repair = fail_after(function(flow)
+    flow.step("reserve", function() end)
+    return { flow.wait("payment", 1000) or "expired", flow.wait("payment", 0) or "nothing" }
+  end)
+  W.signal("payment", "card")
+  W.ended()
+
+  local summary = W.summary()
+  test.raises("would discard the signal 'payment', which", retry_from, "reserve")
+  test.equal(W.summary(), summary)
+
+  retry_from("reserve", "again")
+  test.equal(W.ended().workflow.status, "failed")
+  command("restart", "orders/1")
+  repair()
+  test.raises("would discard the signal 'payment', which", retry_from, "reserve")
+  retry_from("reserve", "again")
+  test.equal(W.ended().workflow.result, { "card", "nothing" })
+end)
+
+test("with 'again', taken and waiting signals keep the order in which they came", function()
+  local is_fixed = false
+  local repair = fail_after(function(flow)
+    flow.sleep("gather", 1000)
+    if not is_fixed then return { flow.wait "b", flow.wait "a" } end
+
+    local values = {}
+    for i = 1, 4 do values[i] = flow.wait { "a", "b", "c" } end
+    return values
+  end)
+  for i, name in ipairs { "a", "c", "b", "a" } do W.signal(name, i) end
+  W.ended()
+
+  repair()
+  is_fixed = true
+  retry_from("gather", "again")
+  test.equal(W.ended().workflow.result, { 1, 2, 3, 4 })
+end)
+
+test("with 'again', a repeated cancellation is raised between the signals that came before and after it", function()
+  local repair = fail_after(function(flow)
+    flow.step("begin", function() end, { cancellable = false })
+    local before = flow.wait "note"
+    local was_approved = flow.try(flow.wait, "note")
+    return { before, was_approved, (flow.wait "note") }
+  end)
+  W.signal("note", "before")
+  dozor.sleep(100)
+  W.ref():cancel()
+  dozor.sleep(100)
+  W.signal("note", "after")
+  W.ended()
+
+  repair()
+  retry_from("begin", "again")
+  test.equal(W.ended().workflow, { status = "done", result = { "before", false, "after" }, cancellation = "raised" })
+end)
+
+test("a signal that came before a second cancellation still precedes it after a retry", function()
+  local is_broken = true
+  W.start(function(flow, state)
+    if state.is_next then return flow.wait "note" end
+    flow.try(flow.wait, "approval")
+    flow.sleep("settle", 1000)
+    if flow.step("check", function() return is_broken end) then flow.fail "broken" end
+    flow.continue_as_new { is_next = true }
+  end)
+  W.ref():cancel()
+  dozor.sleep(100)
+  W.signal("note", "in time")
+  W.ref():cancel()
+  W.ended()
+
+  is_broken = false
+  retry_from "check"
+  test.equal(W.ended().workflow.result, "in time")
+end)
+
+test("the signals that are taken again count towards the limit of a retry", function()
+  local repair = fail_after(function(flow)
+    flow.step("begin", function() end)
+    for _ = 1, 18 do flow.wait "page" end
+  end)
+  for _ = 1, 18 do W.signal("page", ("x"):rep(500000)) end
+  W.ended()
+
+  repair()
+  test.raises("too_large", retry_from, "begin", "again")
+  retry_from("begin", "drop")
+  test.equal(W.await().workflow, { status = "waiting", step = "page" })
+end)
+
+-- ------------------------------------------------------------------------------------------------ batches --
+
+--- Starts the supervisors "counters" and "payouts". A payout to an account in the returned set fails.
+local function start_payouts(...)
+  local is_closed = {}
+  for _, account in ipairs { ... } do is_closed[account] = true end
+
+  local function payout(flow, input)
+    if flow.step("check", function() return is_closed[input.to] end) then flow.fail "the account is closed" end
+    flow.ref("counters", input.to):add()
+    return input.to
+  end
+  W.start_shared("counters", dozor.entity { count = 0, add = function(self) self.count = self.count + 1 end })
+  W.start_shared("payouts", dozor.workflow { run = payout })
+  return is_closed
+end
+
+local function pay(flow, accounts, options)
+  local inputs = {}
+  for account in accounts:gmatch "." do table.insert(inputs, { to = account }) end
+  return flow.children("pay", "payouts", inputs, options)
+end
+
+test("a batch that is retried twice, with restarts, pays each account once", function()
+  local is_closed = start_payouts("b", "d")
+  W.start(function(flow) return table.concat((pay(flow, "abcde", { max_concurrency = 1 }))) end)
+  W.ended()
+  test.raises("retry it from the step 'pay', which keeps the children", dozor.call, W.address(), "retry")
+
+  is_closed.b = nil
+  retry_from "pay"
+  command("restart", "orders/1")
+  test.equal({ W.ended().workflow.status, counts() }, { "failed", { a = 1, b = 1, c = 1 } })
+
+  is_closed.d = nil
+  command("restart", "orders/1")
+  retry_from "pay"
+  test.equal({ W.ended().workflow.result, counts() }, { "abcde", { a = 1, b = 1, c = 1, d = 1, e = 1 } })
+
+  W.ref():forget()
+  test.eventually(function() return dozor.count "payouts" == 0 end)
+end)
+
+test("a batch whose failures run has tolerated, and then reported, also keeps its successful children", function()
+  local is_closed = start_payouts "b"
+  W.start(function(flow)
+    local paid, failures = pay(flow, "abc", { max_failures = math.huge })
+    return failures[1] and flow.fail "some payouts have failed" or table.concat(paid)
+  end)
+  W.ended()
+
+  is_closed.b = nil
+  retry_from "pay"
+  test.equal({ W.ended().workflow.result, counts() }, { "abc", { a = 1, b = 1, c = 1 } })
+end)
+
+test("a batch with a successful child cannot continue with another list", function()
+  test.expect_crash "another list"
+  local is_closed, accounts = start_payouts "b", "ab"
+  W.start(function(flow) return table.concat((pay(flow, accounts))) end)
+  W.ended()
+
+  accounts, is_closed.b = "ba", nil
+  retry_from "pay"
+  test.equal({ W.get().workflow.error.code, counts() }, { "history_mismatch", { a = 1 } })
+
+  accounts = "ab"
+  W.ref():retry()
+  test.equal({ W.ended().workflow.result, counts() }, { "ab", { a = 1, b = 1 } })
+end)
+
+test("a batch without a successful child runs again with another list", function()
+  start_payouts("x", "y")
+  local accounts = "xy"
+  W.start(function(flow) return table.concat((pay(flow, accounts))) end)
+  W.ended()
+
+  accounts = "abc"
+  retry_from "pay"
+  test.equal(W.ended().workflow.result, "abc")
+end)
+
+test("a batch that a later step may have compensated repeats all its children", function()
+  local is_closed = start_payouts "b"
+  W.start(function(flow)
+    local ok, err = flow.try(pay, flow, "ab")
+    if ok then return end
+    flow.step("refund", function() end)
+    flow.fail(err.code)
+  end)
+  W.ended()
+
+  is_closed.b = nil
+  retry_from "pay"
+  test.equal({ W.ended().workflow.status, counts() }, { "done", { a = 2, b = 1 } })
+end)
+
+test("a retry from a batch keeps an earlier signal, and one from an earlier step repeats all children", function()
+  local is_closed = start_payouts "b"
+  W.start(function(flow) return { flow.wait "approval", table.concat((pay(flow, "ab"))) } end)
+  W.signal("approval", "ann")
+  W.ended()
+
+  retry_from "pay"
+  test.equal({ W.ended().workflow.status, counts() }, { "failed", { a = 1 } })
+  command("restart", "orders/1")
+
+  is_closed.b = nil
+  test.raises("the signal 'approval'", retry_from, "approval")
+  retry_from("approval", "again")
+  test.equal({ W.ended().workflow.result, counts() }, { { "ann", "ab" }, { a = 2, b = 1 } })
+end)
+
+test("the results of the kept children count towards the limit of a retry", function()
+  local function part(flow, input) return input.fails and flow.fail "broken" or ("x"):rep(250000) end
+  W.start_shared("parts", dozor.workflow { run = part })
+  W.start(function(flow)
+    local inputs = {}
+    for i = 1, 36 do inputs[i] = { fails = i == 36 } end
+    flow.children("parts", "parts", inputs)
+  end)
+  W.ended()
+  test.raises("too_large", retry_from, "parts")
+end)
+
+-- ----------------------------------------------------------------------------------- refusals and commands --
+
+local function expect(text, ...)
+  local _, output = command(...)
+  assert(output:find(text, 1, true), output)
+end
+
 test("a refusal changes nothing", function()
   fail_after(function(flow)
     flow.wait "go"
@@ -153,6 +381,9 @@ test("a refusal changes nothing", function()
   for _, argument in ipairs { "index", {}, { from = 1 }, { from = "index", to = "report" } } do
     test.raises("invalid_input", dozor.call, W.address(), { retry = argument })
   end
+  for _, argument in ipairs { { signals = "again" }, { from = "go", signals = "keep" }, { from = "go", signals = false } } do
+    test.raises("must be { from =", dozor.call, W.address(), { retry = argument })
+  end
   test.equal({ W.get().workflow.status, W.summary() }, { "failed", summary })
 end)
 
@@ -166,7 +397,7 @@ test("the new run outlives the failed run's history", function()
   W.ended()
 
   repair()
-  retry_from "go"
+  retry_from("go", "drop")
   dozor.sleep(3600000)
   W.signal "go"
   test.equal(W.ended().workflow.result, "kept")
@@ -175,10 +406,6 @@ end)
 test("the commands advise --from, and apply it", function()
   local repair = fail_after(function() end)
   W.ended()
-  local function expect(text, ...)
-    local _, output = command(...)
-    assert(output:find(text, 1, true), output)
-  end
   expect("dozor workflows retry orders --failed --from STEP", "workflows")
   expect("dozor workflows retry orders/1 --from STEP", "why", "orders/1")
   for _, words in ipairs { { "retry", "orders", "--all" }, { "cancel", "orders/1" } } do
@@ -190,4 +417,35 @@ test("the commands advise --from, and apply it", function()
   expect("retried 1 workflow", "workflows", "retry", "orders", "--failed", "--from=index")
   test.equal(W.ended().workflow.status, "done")
   expect("from the step index", "history", "orders/1")
+end)
+
+test("the commands advise --signals, and apply it", function()
+  local step, signal = ("s"):rep(100), ("p"):rep(100)
+  local repair = fail_after(function(flow)
+    flow.step(step, function() end)
+    return flow.wait(signal)
+  end)
+  W.signal(signal, "card")
+  W.ended()
+  expect("add --signals again or --signals drop", "why", "orders/1")
+  expect('"again" or "drop" (--signals)', "workflows", "retry", "orders", "--failed", "--from=" .. step)
+  local function refusal(...) return select(2, pcall(command, "workflows", "retry", "orders/1", ...)).message end
+  test.equal(refusal "--signals=drop", "--signals is valid only with --from")
+  test.equal(refusal("--from=index", "--signals=keep"), "--signals must be again or drop")
+
+  repair()
+  expect("retried 1 workflow", "workflows", "retry", "orders/1", "--from=" .. step, "--signals=again")
+  test.equal(W.ended().workflow.result, "card")
+  expect("signals: again", "history", "orders/1")
+end)
+
+test("dozor why names the batch from which a retry keeps the successful children", function()
+  local is_closed = start_payouts "b"
+  W.start(function(flow) pay(flow, "ab") end)
+  W.ended()
+  expect("only the children that have not succeeded: dozor workflows retry orders/1 --from pay\n", "why", "orders/1")
+
+  is_closed.b = nil
+  expect("retried 1 workflow", "workflows", "retry", "orders/1", "--from=pay")
+  test.equal({ W.ended().workflow.status, counts() }, { "done", { a = 1, b = 1 } })
 end)

@@ -129,6 +129,15 @@ function offersFor({ workflow, ...found }) {
     found.child.status === 'stopped' && childOffers(found, found.path)].flat().filter(Boolean)
 }
 
+function rerunAdvice(workflow, path) {
+  const command = step => h('code', {}, `dozor workflows retry ${quoted(path)} --from ${step}`)
+  if (workflow.partial_batch) return h('span', {}, 'To run only the children that have not succeeded: ', command(quoted(workflow.partial_batch)))
+
+  const signals = list(workflow.taken_signals).length === 0 ? [] :
+    ['. If that repeats a wait that has taken a signal, add ', h('code', {}, '--signals again'), ' or ', h('code', {}, '--signals drop'), '.']
+  return h('span', {}, 'A plain retry has no failed step to repeat. To run it again from a step: ', command('STEP'), ...signals)
+}
+
 export function entity(route) {
   const { reply, fault } = about.get({ of: route.entity })
   const found = reply?.found, path = found?.path ?? route.entity, workflow = found?.workflow
@@ -140,8 +149,7 @@ export function entity(route) {
   const saved = reply.saved, { lastCrash, others } = pastOf(found)
   return h('div', { key: 'entity' }, title,
     workflow?.error && h('p', { class: `banner ${workflow.status}` }, sign(status), h('code', {}, workflow.error)),
-    workflow?.can_retry_from && !workflow.can_retry && h('p', { class: 'calm' }, sign('note'), h('span', {},
-      'A plain retry has no failed step to repeat. To run it again from a step: ', h('code', {}, `dozor workflows retry ${quoted(path)} --from STEP`))),
+    workflow?.can_retry_from && !workflow.can_retry && h('p', { class: 'calm' }, sign('note'), rerunAdvice(workflow, path)),
     h('div', { key: 'columns', class: 'columns' },
       h('div', { class: 'main' },
         lastCrash && card('Last crash', lastCrash),

@@ -985,7 +985,8 @@ DZ_API int dz_context_reply_error(dz_context *context, dz_from from, const char 
                                   const dz_builder *fields);
 /* Sends a message to this process's `info` after delay_ms. The timer ends with the process, and keeps an
  * idle durable process awake. Use an alarm if the timer must outlive the process. If `timer` is not NULL,
- * `*timer` is set to a nonzero id for dz_context_cancel_timer. */
+ * `*timer` is set to a nonzero id for dz_context_cancel_timer. The id is below 2^53, and cancels nothing in
+ * a later process, so it is safe to save. */
 DZ_API int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const dz_builder *message,
                                   uint64_t *timer);
 /* Returns true if the timer was cancelled, and false if it has already fired. The message of a timer that has

@@ -289,6 +289,24 @@ describe("timers", function()
     expect_no_message(40)
   end)
 
+  it("each handle has its own text, and still works after JSON and a message", function()
+    local texts = {}
+    for _ = 1, 1000 do
+      local timer = dozor.send_after(3600000, dozor.self(), "never")
+      equal(texts[tostring(timer)], nil)
+      texts[tostring(timer)] = true
+
+      dozor.send(dozor.self(), dozor.json.decode(dozor.json.encode { timer }))
+      equal({ dozor.cancel_timer(expect_message()[1]), dozor.cancel_timer(timer) }, { true, false })
+    end
+  end)
+
+  it("a delay or a fraction is not a handle", function()
+    for _, number in ipairs { 5000, -1, 0 / 0, 2 ^ 45 + 0.5, 2 ^ 60 } do
+      equal(select(2, pcall(dozor.cancel_timer, number)).code, "bad_argument")
+    end
+  end)
+
   it("sleep takes at least its time, and now is monotonic", function()
     local before = dozor.now()
     dozor.sleep(15)

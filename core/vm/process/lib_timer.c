@@ -4,6 +4,7 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "vm/codec/encode.h"
 #include "vm/state/error.h"
 #include "vm/codec/ident.h"
@@ -12,6 +13,12 @@
 #include "vm/state/state.h"
 
 #define SWEEP_BYTES (64u << 10) /* the least size of the new timers between two sweeps */
+
+/* The handle of a timer is a ref (see gets_ref) or, because that is cheaper, the timer's number. Each Lua state
+ * counts such numbers from a random place, so a handle of another worker or an earlier run finds no timer. They
+ * have 14 digits, all of which tostring keeps, and are far above the numbers of refs. */
+static constexpr uint64_t LEAST_HANDLE = UINT64_C(1) << 44;
+static constexpr int HANDLE_START_BITS = 45;
 
 struct send_timer {
     struct timer timer;
@@ -46,7 +53,7 @@ static void delete (struct thread *t, struct send_timer *timer)
     list_remove(&timer->held);
     map_remove(timer->owner, timer->num);
 
-    msg_free(timer->msg);
+    thread_free_message(t, timer->msg);
     mem_free(timer);
 }
 
@@ -199,7 +206,23 @@ static void sweep(struct vm *vm, const struct send_timer *added)
     }
 }
 
-/* Starts the timer, or holds it back until the state change is saved. Pushes the timer's ref. */
+static uint64_t next_handle(struct vm *vm)
+{
+    if (!vm->last_timer) {
+        const struct nodes *nodes = &vm->shared->rt->nodes;
+        uint64_t host_id = nodes_get(nodes, vm->current->pid.node)->host_id;
+        vm->last_timer = LEAST_HANDLE + (hash_mix(host_id + vm->generation) >> (64 - HANDLE_START_BITS));
+    }
+    return ++vm->last_timer;
+}
+
+/* The state of such a process may be saved or moved to a node of 1.2, which accepts only a ref as a handle. */
+static bool gets_ref(const struct proc *p)
+{
+    return (p->flags & PROC_DURABLE) || (p->role & ROLE_GUARDED);
+}
+
+/* Starts the timer, or holds it back until the state change is saved. Pushes the timer's handle. */
 static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool holds_outgoing)
 {
     struct vm *vm = vm_state(L);
@@ -207,7 +230,7 @@ static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool ho
     sweep(vm, timer);
 
     timer->owner = &vm->timers;
-    timer->num = rt_next_ref(rt);
+    timer->num = gets_ref(vm->current) ? rt_next_ref(rt) : next_handle(vm);
     timer_init(&timer->timer, timer->period_ns ? fire_interval : fire);
     list_init(&timer->held);
     timer->due_ns = delay == TIME_FOREVER ? TIME_FOREVER : env_now_ns(rt->env) + delay;
@@ -229,7 +252,10 @@ static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool ho
         vm->running->must_flush = !vm->running->retains;
     }
 
-    vm_push_ref(L, (struct ref){vm->current->pid, timer->num});
+    if (gets_ref(vm->current))
+        vm_push_ref(L, (struct ref){vm->current->pid, timer->num});
+    else
+        stack_push(L, tvalue_of_number((double)timer->num));
     return 1;
 }
 
@@ -276,15 +302,26 @@ static int check_delay(lua_State *L)
     return 0;
 }
 
+/* Returns the pending timer whose handle is the first argument, or NULL. Raises if that is not a handle. */
+static struct send_timer *find_timer(lua_State *L, struct vm *vm)
+{
+    double number = tvalue_number(stack_get(L, 1)); /* NaN for any other type */
+    if (number >= LEAST_HANDLE && number < 0x1p53 && number == (double)(uint64_t)number)
+        return map_get(&vm->timers, (uint64_t)number);
+
+    struct ref ref = {};
+    if (!vm_to_ref(L, 1, &ref))
+        vm_raise_argument(L, "timer", "a timer returned by send_after or send_interval", 1);
+
+    /* A saved ref may be that of another host or an earlier run, whose numbers also began at 1. */
+    return nodes_is_self(&vm->shared->rt->nodes, ref.owner.node) ? map_get(&vm->timers, ref.num) : nullptr;
+}
+
 /* cancel_timer(timer) -> true if the timer had not fired yet, and had not ended with its destination */
 static int cancel_timer(lua_State *L)
 {
     struct vm *vm = vm_state(L);
-    struct ref ref;
-    if (!vm_to_ref(L, 1, &ref))
-        return vm_raise_argument(L, "timer", "a timer returned by send_after or send_interval", 1);
-
-    struct send_timer *timer = map_get(&vm->timers, ref.num);
+    struct send_timer *timer = find_timer(L, vm);
     lua_pushboolean(L, timer && !is_void(timer, vm->shared->rt));
     if (timer)
         delete (vm->thread, timer);

@@ -236,6 +236,21 @@ static void cancelled_timer_sends_nothing(void **state)
     assert_int_equal(told(f, p, "{ \"cancel\" }"), false);
 }
 
+static void saved_timer_of_an_earlier_host_cancels_nothing(void **state)
+{
+    assert_int_equal(told(*state, start_doer(*state), "{ \"timer\", 3600000, \"never\" }"), 0);
+    uint64_t saved = last_timer;
+    hosted_teardown(state);
+    setup(state);
+
+    /* The new host does the same as the old one, so a plain counter would give the same number. */
+    dz_process p = start_doer(*state);
+    assert_int_equal(told(*state, p, "{ \"timer\", 3600000, \"never\" }"), 0);
+    assert_true(last_timer < UINT64_C(1) << 53);
+    last_timer = saved;
+    assert_int_equal(told(*state, p, "{ \"cancel\" }"), false);
+}
+
 static void call_from_a_callback_gets_exactly_one_reply(void **state)
 {
     struct hosted *f = *state;
@@ -377,6 +392,7 @@ int main(void)
         TEST(full_mailbox_returns_overloaded),
         TEST(timer_never_fires_early),
         TEST(cancelled_timer_sends_nothing),
+        TEST(saved_timer_of_an_earlier_host_cancels_nothing),
         TEST(call_from_a_callback_gets_exactly_one_reply),
         TEST(timers_accept_any_delay_and_end_with_their_process),
         TEST(monitor_fires_once_with_the_exit_reason),

@@ -114,8 +114,10 @@ static void monitor_and_link_fail_when_out_of_memory(void **state)
 static void timer_start_fails_when_out_of_memory(void **state)
 {
     (void)state;
-    under_failures("each_allocation(function()\n"
-                   "  dozor.cancel_timer(dozor.send_after(100000, dozor.self(), { 'late' }))\n"
+    /* A short message would reuse the block of the previous try, so each try would allocate less. */
+    under_failures("local late = { ('late'):rep(100) }\n"
+                   "each_allocation(function()\n"
+                   "  dozor.cancel_timer(dozor.send_after(100000, dozor.self(), late))\n"
                    "end)\n");
 }
 

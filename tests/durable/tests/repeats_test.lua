@@ -127,6 +127,102 @@ test("an alarm that is set again for the same past time is new work, even in a n
   test.equal({ outcomes, till:get() }, { { "ok", "ok", "ok" }, 15 })
 end)
 
+--- Starts desks whose alarm adds its message's `cents` to the till. The first attempt then calls `fail`. Returns the list of attempts.
+local function start_settling(fail)
+  local attempts = {}
+  local Desk = {}
+  function Desk:arm(order) dozor.set_alarm("settle", order.when, { settle = order.message }) end
+  function Desk:settle(message)
+    till:add(message.cents)
+    table.insert(attempts, message.cents)
+    if #attempts == 1 then fail() end
+  end
+
+  W.start_shared("tills", dozor.entity(Till))
+  W.start_shared("desks", dozor.entity(Desk, { backoff = { first_ms = 5 * MINUTE, max_ms = 5 * MINUTE } }))
+  return attempts
+end
+
+local function crash() error "a planned crash" end
+
+for name, delays_ms in pairs { ["at once"] = { 0 }, ["later"] = { 2 * MINUTE }, ["later, several times"] = { MINUTE, 2 * MINUTE, 0 } } do
+  test("an alarm that has failed, and is set again for " .. name .. ", changes an entity once", function()
+    local attempts = start_settling(crash)
+    desk:arm { when = MINUTE, message = { cents = 5 } }
+    dozor.sleep(MINUTE)
+    await(attempts, 1)
+
+    for _, delay_ms in ipairs(delays_ms) do
+      desk:arm { when = delay_ms, message = { cents = 5 } }
+    end
+    dozor.sleep(2 * MINUTE)
+    test.equal({ await(attempts, 2), till:get() }, { { 5, 5 }, 5 })
+  end)
+end
+
+test("the order of keys does not make an alarm's message another one", function()
+  local first, second = { cents = 5 }, require "table.new"(0, 256)
+  for i = 1, 20 do
+    first[i * 1000], second[i * 1000] = true, true -- unlike those of strings, these hashes are the same in every run
+  end
+  second.cents = 5
+  assert(core.pack(first) ~= core.pack(second))
+
+  local attempts = {}
+  W.start_shared("tills", dozor.entity(Till))
+  W.start_shared("desks", dozor.entity {
+    arm = function() dozor.set_alarm("settle", 0, { settle = attempts[1] and second or first }) end,
+    settle = function(_, message)
+      till:add(message.cents)
+      table.insert(attempts, message.cents)
+      if #attempts == 1 then crash() end
+    end,
+  })
+  for count = 1, 2 do
+    desk:arm()
+    await(attempts, count)
+  end
+  test.equal(till:get(), 5)
+end)
+
+test("an alarm whose attempt was killed is the same work, even if the clock then says that it is not due", function()
+  local attempts = start_settling(function()
+    core.set_wall_offset(-5000)
+    dozor.kill(dozor.self())
+  end)
+  desk:arm { when = MINUTE, message = { cents = 5 } }
+  dozor.sleep(MINUTE)
+  await(attempts, 1)
+
+  desk:arm { when = 0, message = { cents = 5 } }
+  await(attempts, 2)
+  core.set_wall_offset(0)
+  test.equal(till:get(), 5)
+end)
+
+test("an alarm that replaces a failed one with another message is new work", function()
+  local attempts = start_settling(crash)
+  for count, cents in ipairs { 1, 100 } do
+    desk:arm { when = 0, message = { cents = cents } }
+    await(attempts, count)
+  end
+  test.equal(till:get(), 101)
+end)
+
+for _, delay_ms in ipairs { 10000, 10 * MINUTE } do
+  test(("an alarm that is brought forward by %d ms, and then set for its first time again, runs twice"):format(delay_ms), function()
+    local attempts = start_settling(function() end)
+    local planned = { when = { at = dozor.wall_ms() + delay_ms }, message = { cents = 5 } }
+    desk:arm(planned)
+    desk:arm { when = 0, message = planned.message }
+    await(attempts, 1)
+
+    desk:arm(planned)
+    dozor.sleep(delay_ms)
+    test.equal({ await(attempts, 2), till:get() }, { { 5, 5 }, 10 })
+  end)
+end
+
 test("equal changes of one attempt, of two messages, of two steps and of a map's items are all made", function()
   local function add_twice()
     till:add(1)

@@ -10,9 +10,18 @@
 #include <stdint.h>
 
 /* Returns the digest of a value that has passed term_check. An array has the same digest as a map with the
- * keys 1..n. */
+ * keys 1..n, and a string with the syntax of a pid or a ref has the digest of that pid or ref. */
 uint64_t digest_of(const uint8_t *data, size_t len);
-/* Like digest_of, but ignores what a store does not preserve: the sign of zero, and the bits of a NaN. */
-uint64_t digest_of_saved(const uint8_t *data, size_t len);
+
+/* The last two options give the digests in the stores of 1.2.0 and earlier, which hashed a pid or a ref as a
+ * string if its host was unknown. */
+struct digest_options {
+    bool is_saved;      /* ignore what a store does not preserve: the sign of zero, and the bits of a NaN */
+    bool is_as_encoded; /* only the hosts that the encoder knew count as known */
+    const char *known_hosts; /* unless NULL, only these count as known; each is written as "/ID." */
+};
+
+/* Like digest_of, with options. */
+uint64_t digest_with(const uint8_t *data, size_t len, const struct digest_options *options);
 
 #endif

@@ -12,6 +12,7 @@ local journals = require "dozor.workflow.journal"
 local log = require "dozor.log"
 local machine = require "dozor.workflow.machine"
 local diagnostics = require "dozor.runtime.diagnostics"
+local old_digests = require "dozor.store.old_digests"
 local operations = require "dozor.durable.operations"
 local activations = require "dozor.durable.activation"
 local paths = require "dozor.runtime.path"
@@ -51,6 +52,7 @@ function handle.start(turn, request)
   local digest = core.digest(request.value)
   if turn.workflow.status then
     local is_same = digest == (turn.run.input_digest or digest)
+      or old_digests.matches(turn.run.input_digest, request.value)
     return not is_same and OTHER_INPUT or nil
   end
 

@@ -16,6 +16,7 @@ local store = require "dozor.store.client"
 local commit = require "dozor.durable.commit"
 local known_ids = require "dozor.durable.known_ids"
 local diagnostics = require "dozor.runtime.diagnostics"
+local old_digests = require "dozor.store.old_digests"
 local operations = require "dozor.durable.operations"
 local repeats = require "dozor.durable.repeats"
 local util = require "dozor.runtime.util"
@@ -95,7 +96,9 @@ function M.judge(activation, request, marks)
     if saved and saved.nonce ~= mark.work.nonce then
       -- A save is "due" if `upgrade` or `restored` has changed the state.
       local is_current = saved.version == activation.version and activation.first_save ~= "due"
-      if not is_current or saved.digest ~= core.digest(request.message) then return true, nil end
+      local is_same = saved.digest == core.digest(request.message)
+        or old_digests.matches(saved.digest, request.message)
+      if not (is_current and is_same) then return true, nil end
       receipt = saved.receipt
     end
   end

@@ -9,6 +9,7 @@ local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
 local message_body = require "dozor.store.common.message_body"
 local store_operations = require "dozor.store.common.operations"
+local old_digests = require "dozor.store.old_digests"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local router = require "dozor.routing.router"
@@ -118,6 +119,16 @@ function M.after_save(sent)
   router.wake(addresses)
 end
 
+--- Looks again at a conflict of request ids, because an earlier version of dozor may have saved another
+--- digest for the same message. Returns what `store.enqueue` does.
+local function compare_with_old_digest(key, request_id, message, deadline)
+  local receipt = store.run_until({ "find_request", store_operations.enqueue_key(key), request_id }, deadline)
+  if receipt == nil or receipt == store_operations.LOCKED then return nil end
+
+  local digest = receipt and store_operations.digest_of_enqueue(receipt) or nil
+  return old_digests.matches(digest, message) or store_operations.ID_CONFLICT
+end
+
 --- Saves a message on its own, and waits until it is committed.
 function M.send(address, message, options)
   options = check.options("options", options, OPTIONS)
@@ -134,7 +145,13 @@ function M.send(address, message, options)
   M.before_save()
   local digest = request_id and core.digest(message) or false
   local operation = { "enqueue", key, id, body, request_id or id, core.wall_ms(), digest }
-  local result = store.enqueue(operation, timeout_ms == "infinity" and math.huge or timeout_ms)
+  local limit_ms = timeout_ms == "infinity" and math.huge or timeout_ms
+  local deadline = core.now() + limit_ms
+
+  local result = store.enqueue(operation, limit_ms)
+  if result == store_operations.ID_CONFLICT and old_digests.may_differ(message) then
+    result = compare_with_old_digest(key, request_id, message, deadline)
+  end
   if result == true then return router.wake { address } end
 
   if result == store_operations.ID_CONFLICT then

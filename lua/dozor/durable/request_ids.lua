@@ -26,6 +26,7 @@ local identified_calls = require("dozor.runtime.request").identified_calls
 local known_ids = require "dozor.durable.known_ids"
 local diagnostics = require "dozor.runtime.diagnostics"
 local marks = require "dozor.durable.marks"
+local old_digests = require "dozor.store.old_digests"
 local operations = require "dozor.durable.operations"
 local process = require "dozor.process"
 local record = require "dozor.durable.record"
@@ -260,9 +261,10 @@ local function refuse_conflict(call)
 end
 
 --- Returns the saved reply to a repeated call, or fails the call with the saved error.
-local function replay(call, receipt)
+local function replay(call, request, receipt)
   local ok, value, digest = unpack(core.unpack(receipt), 1, 3)
-  if digest ~= call.digest then return refuse_conflict(call) end
+  local is_same = digest == call.digest or call.digest ~= nil and old_digests.matches(digest, request.message)
+  if not is_same then return refuse_conflict(call) end
   if ok then return value end
   return refuse(call.from, value or REPLY_NOT_SAVED)
 end
@@ -294,7 +296,7 @@ local function reply_to_repeat(call, request)
   local answered = activation.answered and activation.answered[id]
   if answered then receipt = answered.receipt end
   if receipt == NOT_APPLIED then return false end
-  if receipt then return true, replay(call, receipt) end
+  if receipt then return true, replay(call, request, receipt) end
   if may_have_expired(call, request) then return true, refuse(call.from, ID_EXPIRED) end
   return false
 end
@@ -342,7 +344,7 @@ local function finish_if_repeated_work(call, request)
   turns.of(activation).kind = "skipped"
 
   -- The marks now pass to this attempt, so a retry of this very call needs a receipt of its own.
-  if receipt then return true, finish_marked(call, request, receipt, replay(call, receipt)) end
+  if receipt then return true, finish_marked(call, request, receipt, replay(call, request, receipt)) end
 
   refuse(call.from, marks.report_repeat(activation, request))
   return true, commit.end_turn(activation, NOREPLY, nil, marks.rows_of_renewal(call.marks))

@@ -5,6 +5,8 @@
 local core = require "dozor.core"
 local class_names = require "dozor.store.class_names"
 local metatables = require "dozor.store.metatables"
+local old_digests = require "dozor.store.old_digests"
+local self_index = require "dozor.store.self_index"
 local util = require "dozor.runtime.util"
 
 local M = {}
@@ -18,10 +20,15 @@ local metatable_of, is_custom = debug.getmetatable, metatables.is_custom
 ---@class dozor.store.Identities
 ---@field digest integer of the data, which an older dozor may change while it keeps this description
 ---@field classes dozor.store.Class[]
+---@field self_indexed? (integer[]|false)[] for each of `classes`, its note from self_index.lua. Another
+---   process may run a constructor at any time, so a difference in this field is not a change of the state
 ---@field marks integer[] pairs of a position and an index of `classes`, or minus the table's first position
 
 --- The class of each metatable that stands in for a missing or a protected one. The next save keeps it.
 local stand_ins = setmetatable({}, { __mode = "k" })
+
+--- The note from self_index.lua for each of those stand-ins, which the next save also keeps.
+local stand_in_notes = setmetatable({}, { __mode = "k" })
 
 -- --------------------------------------------------------------------------------------------------- walk --
 
@@ -92,6 +99,7 @@ end
 function M.describe(behavior, shape, state)
   local placed = metatables.find_placed(shape, state, {})
   local classes, marks, positions, indexes, lost = {}, {}, {}, {}, nil
+  local notes, has_notes = {}, false
 
   -- `indexes` has both metatables and the digests of classes, because each object may have its own metatable.
   local function index_of(metatable)
@@ -102,6 +110,9 @@ function M.describe(behavior, shape, state)
     if not indexes[digest] then
       classes[#classes + 1] = class
       indexes[digest] = #classes
+
+      local note = stand_in_notes[metatable] or self_index.note(metatable)
+      notes[#classes], has_notes = note or false, has_notes or note ~= nil
     end
     indexes[metatable] = indexes[digest]
     return indexes[digest]
@@ -124,7 +135,9 @@ function M.describe(behavior, shape, state)
     return not first
   end)
 
-  return { digest = core.digest(state, true), classes = classes, marks = marks }, lost
+  local described = { digest = core.digest(state, true), classes = classes, marks = marks }
+  if has_notes then described.self_indexed = notes end
+  return described, lost
 end
 
 -- ---------------------------------------------------------------------------------------------- restoring --
@@ -156,12 +169,16 @@ function M.restore(behavior, identities, state, keeps_missing)
   local found, originals, missing_name = {}, {}, nil
   for i, class in ipairs(identities.classes) do
     local metatable, name = metatable_for(behavior, class)
+    local note = identities.self_indexed and identities.self_indexed[i] or nil
+    if metatable and note then self_index.restore(metatable, note) end
+
     if not metatable and keeps_missing then
       metatable, missing_name = {}, name
-      stand_ins[metatable] = class
+      stand_ins[metatable], stand_in_notes[metatable] = class, note
     elseif metatable and rawget(metatable, "__metatable") ~= nil then
       local copy = util.merge({}, metatable)
       copy.__metatable, originals[copy], stand_ins[copy] = nil, metatable, class
+      stand_in_notes[copy] = note
       metatable = copy
     end
     found[i] = metatable
@@ -193,6 +210,9 @@ end
 ---@param identities dozor.store.Identities
 ---@param state any
 ---@return boolean
-function M.fits(identities, state) return identities.digest == core.digest(state, true) end
+function M.fits(identities, state)
+  local function digest_of(known_hosts) return core.digest(state, true, known_hosts) end
+  return identities.digest == digest_of(nil) or old_digests.matches(identities.digest, state, digest_of)
+end
 
 return M

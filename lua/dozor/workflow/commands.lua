@@ -15,6 +15,7 @@ local errors = require "dozor.runtime.errors"
 local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
 local outbox = require "dozor.durable.outbox"
+local old_digests = require "dozor.store.old_digests"
 local paths = require "dozor.runtime.path"
 local process = require "dozor.process"
 local times = require "dozor.runtime.times"
@@ -71,12 +72,23 @@ local function check_list(argument, list)
 end
 
 --- Hashes a list item by item. A list may be larger than the largest value that can be packed.
-local function digest_of(list, supervisor)
+local function digest_of(list, supervisor, known_hosts)
   local digest = core.digest(supervisor)
   for _, item in ipairs(list) do
-    digest = core.digest { digest, item }
+    digest = core.digest({ digest, item }, false, known_hosts)
   end
   return digest
+end
+
+--- Whether an earlier version of dozor may have saved this hash for the command's arguments.
+---@param command dozor.workflow.Command
+---@param hash integer
+---@return boolean
+function M.has_old_hash(command, hash)
+  if not command.list then return old_digests.matches(hash, { command.address, command.message }) end
+
+  local function hash_with(known_hosts) return digest_of(command.list, command.supervisor, known_hosts) end
+  return old_digests.matches(hash, command.list, hash_with)
 end
 
 --- A negative time counts as 0, because it is usually the time until a deadline that has passed.

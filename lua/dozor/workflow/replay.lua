@@ -98,7 +98,7 @@ local function find_saved(replay, command)
 end
 
 local function check_match(step, command)
-  local err = steps.mismatch_of(step, command)
+  local err = steps.mismatch_of(step, command, commands.has_old_hash)
   if err then report_bug(err) end
 end
 

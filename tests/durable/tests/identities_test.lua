@@ -168,6 +168,68 @@ test("code that lacks a class reports it, and keeps it in the record for code th
   test.equal(fields_of(with, value_of(without, state)).first:total(), 6)
 end)
 
+--- Loads a behaviour again, as a new Lua state would. Only the constructor of its class `Item` sets `__index`.
+local function with_constructor(top)
+  local source = [[
+    local Item = { tax = 20 }
+    function Item:new() self.__index = self; return setmetatable({}, self) end
+    %s
+    return { durable = true, new = function() return Item:new() end }]]
+  return assert(loadstring(source:format(top or "")))()
+end
+
+for kind, top in pairs {
+  ["class"] = "",
+  ["subclass"] = "local Base = Item; Item = Base:new()",
+  ["subclass that calls its parent's constructor"] = [[
+    local Base = Item
+    Item = setmetatable({}, Base)
+    function Item:new() self.__index = self; return setmetatable(Base:new(), self) end]],
+  ["protected class"] = 'Item.__metatable = "protected"',
+} do
+  test("an object of a " .. kind .. " has its defaults before any constructor has run, through two restarts", function()
+    local saving = with_constructor(top)
+    local value = value_of(saving, { saving.new() })
+
+    -- The state is saved again before its protection is restored.
+    for _ = 1, 2 do
+      local behavior = with_constructor(top)
+      local state = fields_of(behavior, value)
+      test.equal(state[1].tax, 20)
+      value = value_of(behavior, state)
+    end
+  end)
+end
+
+test("code that lacks a class keeps the note that the class is its own __index", function()
+  local saving, without = with_constructor(), { durable = true }
+  local state = fields_of(without, value_of(saving, { saving.new() }))
+  test.equal({ state[1].tax == nil, (core.take_crashes()) }, { true, 1 })
+  test.equal(fields_of(with_constructor(), value_of(without, state))[1].tax, 20)
+end)
+
+test("a set does not gain the fields of its metatable", function()
+  local top = "function Item:new() return setmetatable({ tea = true }, self) end"
+  local saving = with_constructor(top)
+  local set = fields_of(with_constructor(top), value_of(saving, { saving.new() }))[1]
+  test.equal({ set.tea, set.tax == nil, getmetatable(set).tax }, { true, true, 20 })
+end)
+
+test("a refusal is no crash if another entity has run a constructor meanwhile", function()
+  local Account = {}
+  local Owner = { account = {} }
+  function Owner:import() self.account = setmetatable({ cents = 1 }, Account) end
+  function Owner:construct() Account.__index = Account end
+  function Owner:withdraw() return dozor.reject "insufficient_funds" end
+  dozor.behaviors.register("owner", dozor.entity(Owner))
+  S.start_shared { name = "owners", child_template = { behavior = "owner" } }
+
+  local ann = dozor.ref("owners", "ann")
+  ann:import()
+  dozor.ref("owners", "bob"):construct()
+  test.equal(test.raises("insufficient_funds", ann.withdraw, ann).code, "insufficient_funds")
+end)
+
 --- Loads a behaviour whose `pick` returns a class. The classes come from the module `plans`, or from `class`.
 local function release(top, picked)
   local function class(name) return { name = name, __index = function() return name end } end

@@ -16,8 +16,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [sim, swarm, workflows, scenarios, update, oracle, random, matrix, reload, mutants, inject,
-          sanitizers, bench, growth, tsan, fuzz, tidy, cluster, documents, upgrade, soak]
+        job: [sim, swarm, workflows, scenarios, update, restarts, oracle, random, matrix, reload, mutants,
+          inject, sanitizers, bench, growth, tsan, fuzz, tidy, cluster, documents, upgrade, soak]
         include:
           - job: bench
             packages: python3 openssl

@@ -294,3 +294,14 @@ dz_update_mutant(drops_added "an added child is lost")
 dz_update_mutant(all_siblings "the wrong children have new pids: .* has not kept its pid")
 dz_update_mutant(no_siblings "the wrong children have new pids: .* has kept its pid")
 dz_update_mutant(no_wait "a child runs twice")
+
+# Mistakes that only a restart shows. The default seeds must find each of them.
+dz_lua_mutant_program(19 digest_with vm_to_ref)
+function(dz_restart_mutant program mistake broken)
+  dz_sim_test(restart_mutant_${mistake} ENVIRONMENT MISTAKE=restart_${mistake} PASS_REGULAR_EXPRESSION "${broken}"
+    COMMAND dozor-mutant-${program} test ${PROJECT_SOURCE_DIR}/tests/durable/tests/restart_test.lua)
+endfunction()
+dz_restart_mutant(19 unstable_digest "the runs differ in a step of the kind use")
+dz_restart_mutant(19 foreign_timer "the runs differ in a step of the kind timers")
+dz_restart_mutant(17 no_index "only undisturbed: [^\n]*default: string (account|animal|derived|vault)")
+dz_restart_mutant(17 new_alarm "the runs differ in a step of the kind read_ledgers")

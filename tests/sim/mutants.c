@@ -332,6 +332,8 @@ static const struct replacement {
     /* A node believes the timeline of a peer whose lease it has not seen advance. */
     {"workflow_trusted_copy", "dozor.coordinator.lease", "state.last_verified[M.node_of(holder)] == holder",
      "true"},
+    {"restart_no_index", "dozor.store.self_index", "rawset(current, \"__index\", current)", ""},
+    {"restart_new_alarm", "dozor.durable.alarms", "if may_have_run and", "if false and"},
     /* The remaining mistakes are for tests/inject. A batch includes bytes that no counted operation has written. */
     {"torn_batch", "dozor.store.client", " and size == #queue.bytes", ""},
     /* A histogram's sum and count change in two steps. */
@@ -427,5 +429,33 @@ MISTAKE(bool, children_stop_for_op, struct sup *s, struct sup_child *c)
     children_stop(s, c);
     children_detach(s, c, IS_IDLE, reason, sizeof reason);
     return false;
+}
+#elif MUTANT == 19 /* a saved value has the bug that an environment variable selects */
+#include <stdlib.h>
+#include <string.h>
+#include "term/digest.h"
+#include "vm/codec/ident.h"
+
+static bool is_chosen(const char *mistake)
+{
+    const char *name = getenv("MISTAKE");
+    return name != nullptr && strcmp(name, mistake) == 0;
+}
+
+/* The digest of a pid depends on whether its host is known. */
+MISTAKE(uint64_t, digest_with, const uint8_t *data, size_t len, const struct digest_options *options)
+{
+    struct digest_options chosen = *options;
+    chosen.is_as_encoded |= is_chosen("restart_unstable_digest");
+    return __real_digest_with(data, len, &chosen);
+}
+
+/* The handle of a timer from an earlier run counts as one of this host. */
+MISTAKE(bool, vm_to_ref, lua_State *L, int idx, struct ref *ref)
+{
+    bool is_ref = __real_vm_to_ref(L, idx, ref);
+    if (is_ref && ref->owner.node == NODE_UNKNOWN && is_chosen("restart_foreign_timer"))
+        ref->owner.node = 0;
+    return is_ref;
 }
 #endif

@@ -3,7 +3,7 @@
 #include <string.h>
 #include "base/assert.h"
 #include "base/err.h"
-#include "net/transport.h"
+#include "net/frame.h"
 #include "net/wire.h"
 #include "proc/names.h"
 
@@ -31,16 +31,56 @@ static_assert(sizeof(struct msg) <= NET_HEADROOM,
  * and cannot be allocated, the host aborts. */
 #define SMALL_PAYLOAD 256u
 
+/* --- order --- */
+
+/* The bit of net_order.receivers for a message to a name, whose process only the other node knows. */
+#define NAMED_RECEIVER (UINT64_C(1) << (NET_RECEIVERS - 1))
+
+static uint64_t key_of(struct pid p)
+{
+    uint64_t key = ((uint64_t)p.slot << 32 | p.gen) * 0x9e3779b97f4a7c15ull;
+    key ^= key >> 32;
+    return key ? key : 1;
+}
+
+/* Returns any bit but NAMED_RECEIVER. Processes in neighbouring slots get different bits. */
+static uint64_t receiver_bit(struct pid p)
+{
+    return UINT64_C(1) << p.slot % (NET_RECEIVERS - 1);
+}
+
 uint64_t envelope_key(const struct msg *msg)
 {
     /* The transport keeps the order of messages that have the same key. The key is normally derived from the
      * sender. For a message to an address, the key is derived from the receiver, because a router may forward
      * that message on behalf of the original sender. */
-    bool by_receiver = (msg->flags & MSG_ADDRESSED) && msg->kind <= MSG_CALL;
-    struct pid p = by_receiver || pid_is_none(msg->from) ? msg->to : msg->from;
-    uint64_t key = ((uint64_t)p.slot << 32 | p.gen) * 0x9e3779b97f4a7c15ull;
-    key ^= key >> 32;
-    return key ? key : 1;
+    return key_of(msg_is_addressed(msg) || pid_is_none(msg->from) ? msg->to : msg->from);
+}
+
+struct net_order envelope_order(const struct msg *msg, bool is_named)
+{
+    /* If a message to a name followed those to addresses, it would have to wait for all of them. */
+    if (is_named)
+        return (struct net_order){.receivers = NAMED_RECEIVER};
+
+    /* A call to an address follows its caller's messages to the same process, and those to any name. */
+    if (msg_is_addressed(msg) && msg->kind == MSG_CALL)
+        return (struct net_order){.receivers = receiver_bit(msg->to) | NAMED_RECEIVER,
+                                  .follows = (uint16_t)(1u << frame_lane(key_of(msg->from))),
+                                  .is_by_receiver = true};
+
+    /* The `from` of a cast to an address is a router, so the real sender's messages may be in any lane. */
+    return (struct net_order){.receivers = receiver_bit(msg->to),
+                              .follows = NET_ALL_LANES,
+                              .is_by_receiver = msg_is_addressed(msg)};
+}
+
+struct net_order envelope_broadcast_order(const struct pid *members, uint32_t count)
+{
+    struct net_order order = {.follows = NET_ALL_LANES};
+    for (uint32_t i = 0; i < count; i++)
+        order.receivers |= receiver_bit(members[i]);
+    return order;
 }
 
 static bool has_deadline_field(uint32_t kind, uint32_t flags)

@@ -9,6 +9,7 @@
 struct session_message {
     struct list node;
     uint64_t key;
+    struct order_wait *wait; /* NULL unless the message waits for other lanes */
     uint32_t len;
     uint32_t cut;    /* number of bytes already split into frames */
     uint32_t frames; /* number of unacknowledged frames */
@@ -101,6 +102,8 @@ static void free_queued(struct session_message *m)
 {
     if (m->release)
         m->release(m->owner);
+    if (m->wait)
+        mem_free(m->wait);
     mem_free(m);
 }
 
@@ -189,7 +192,8 @@ static bool accepts(const struct session *s, size_t len, unsigned flags)
     return session_has_room(s, len);
 }
 
-int session_queue(struct session *s, struct session_message **take, unsigned flags)
+int session_queue(struct session *s, struct session_message **take, const struct net_order *order,
+                  unsigned flags)
 {
     struct session_message *m = *take;
     if (s->returned > s->pending)
@@ -198,11 +202,17 @@ int session_queue(struct session *s, struct session_message **take, unsigned fla
         s->blocked = true;
         return ERR_OVERLOADED;
     }
+
+    unsigned index = frame_lane(m->key);
+    int err = order_add(&s->order, index, order, &m->wait);
+    if (err)
+        return err;
+
     s->blocked = s->blocked && flags & (SEND_RESERVED | SEND_RETURNED);
     if (flags & SEND_RETURNED)
         s->returned += cost(m);
 
-    struct session_lane *lane = &s->lanes[frame_lane(m->key)];
+    struct session_lane *lane = &s->lanes[index];
     if (list_empty(&lane->messages))
         list_push_back(&s->turns, &lane->turn);
     list_push_back(&lane->messages, &m->node);
@@ -235,7 +245,26 @@ static int grow_ring(struct session *s)
     return 0;
 }
 
-/* Cuts the next frame from the first lane in `turns`, then moves that lane to the back. */
+static struct session_message *first_of(const struct session_lane *lane)
+{
+    return list_entry(lane->messages.next, struct session_message, node);
+}
+
+/* Removes the first lane that need not wait from `turns`, and returns it. The lanes before it move to the back. */
+static struct session_lane *take_turn(struct session *s)
+{
+    for (unsigned skipped = 0;; skipped++) {
+        ASSERT(skipped < FRAME_LANES); /* the oldest message never waits */
+        struct list *turn = list_pop_front(&s->turns);
+        struct session_lane *lane = list_entry(turn, struct session_lane, turn);
+        const struct order_wait *wait = first_of(lane)->wait;
+        if (!wait || !order_must_wait(&s->order, wait))
+            return lane;
+        list_push_back(&s->turns, turn);
+    }
+}
+
+/* Cuts the next frame from the lane whose turn it is, then moves that lane to the back. */
 static int cut_next(struct session *s)
 {
     if (s->next_number - s->first_sent == s->sent_cap) {
@@ -244,9 +273,8 @@ static int cut_next(struct session *s)
             return err;
     }
 
-    struct list *turn = list_pop_front(&s->turns);
-    struct session_lane *lane = list_entry(turn, struct session_lane, turn);
-    struct session_message *m = list_entry(lane->messages.next, struct session_message, node);
+    struct session_lane *lane = take_turn(s);
+    struct session_message *m = first_of(lane);
     uint32_t len = (m->cut < m->copied ? m->copied : m->len) - m->cut; /* a frame's bytes are contiguous */
     if (len > FRAME_MAX_PAYLOAD)
         len = FRAME_MAX_PAYLOAD;
@@ -257,8 +285,10 @@ static int cut_next(struct session *s)
     s->uncut -= len;
     m->frames++;
 
-    if (m->cut == m->len)
+    if (m->cut == m->len) {
         list_remove(&m->node);
+        order_finish(&s->order, (unsigned)(lane - s->lanes));
+    }
     if (!list_empty(&lane->messages))
         list_push_back(&s->turns, &lane->turn);
     return 0;

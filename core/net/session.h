@@ -6,6 +6,8 @@
  *
  *     session_queue -> lane (chosen by key) -> session_next (round-robin over lanes) -> sent -> acknowledged
  *
+ * A lane misses its turns while its first message waits for one in another lane (order.h).
+ *
  * A frame is numbered when it is first written. After a reconnect, the frames that the peer has not received
  * are retransmitted with their original numbers. */
 #ifndef NET_SESSION_H
@@ -15,6 +17,7 @@
 #include <stdint.h>
 #include "base/list.h"
 #include "net/frame.h"
+#include "net/order.h"
 #include "net/reassembly.h"
 
 struct session_lane {
@@ -48,6 +51,7 @@ struct session {
     size_t unacked_bytes; /* bytes received since the last acknowledgement */
     struct reassembly reassembly;
     bool checked; /* if true, the invariants are checked after every change */
+    struct order order;
 };
 
 #define SESSION_OVERHEAD  128u           /* bytes charged per queued message, in addition to its size */
@@ -63,9 +67,10 @@ bool session_has_room(const struct session *s, size_t len);
  * free a message that was not queued; it does not release a lent body. */
 int session_prepare(struct session_message **out, uint64_t key, const struct net_parts *parts);
 void session_drop(struct session_message *m);
-/* Takes ownership of the message, or returns ERR_OVERLOADED. With SEND_RESERVED, the queue may exceed its
- * limit by 25%. */
-int session_queue(struct session *s, struct session_message **take, unsigned flags);
+/* Takes ownership of the message, or returns ERR_OVERLOADED or ERR_NOMEM. With SEND_RESERVED, the queue may
+ * exceed its limit by 25%. */
+int session_queue(struct session *s, struct session_message **take, const struct net_order *order,
+                  unsigned flags);
 /* True if session_next would return a frame. */
 bool session_has_next(const struct session *s);
 /* Gets the next frame to write, which also carries an acknowledgement. Returns 1 if there is a frame, 0 if

@@ -137,6 +137,18 @@ struct transport;
  * room, so the message may exceed the queue limit many times. It takes no room from SEND_RESERVED. */
 #define SEND_RETURNED 4u
 
+#define NET_RECEIVERS 64u
+#define NET_ALL_LANES 0xffffu
+
+/* The earlier messages with other keys that a message must not overtake: those that differ from it in
+ * `is_by_receiver`, share a bit of `receivers` with it, and are in one of the lanes `follows`. A zeroed struct
+ * orders a message by its key alone. */
+struct net_order {
+    uint64_t receivers;  /* a bit for each receiver, chosen by a hash */
+    uint16_t follows;    /* a bit for each lane; see frame_lane */
+    bool is_by_receiver; /* the message's key is derived from its receiver, and not from its sender */
+};
+
 /* The bytes of one message: `head`, followed by `body`, which may be empty. A sender therefore need not copy a
  * large payload to put a header before it. */
 struct net_parts {
@@ -148,6 +160,7 @@ struct net_parts {
      * calls release(owner) once `body` is no longer needed, possibly before the send returns. */
     void (*release)(void *owner);
     void *owner;
+    struct net_order order;
 };
 
 /* A message in one part. The pointer is valid until the end of the enclosing block. */
@@ -171,9 +184,9 @@ struct transport_ops {
     /* Stops dialling the node. An open session is not affected. */
     void (*forget)(struct transport *t, const char *node_id);
     /* Queues one message, even while there is no connection. Messages with the same key keep their
-     * order; different keys are served round-robin. Returns ERR_NOCONNECTION if the session has ended, or
-     * ERR_OVERLOADED if the queue is full. After ERR_OVERLOADED, only SEND_RESERVED messages are accepted
-     * until half of the queue is free. Other errors: ERR_TOOLARGE, ERR_NOMEM. */
+     * order; different keys are served round-robin, as far as parts->order allows. Returns ERR_NOCONNECTION if
+     * the session has ended, or ERR_OVERLOADED if the queue is full. After ERR_OVERLOADED, only SEND_RESERVED
+     * messages are accepted until half of the queue is free. Other errors: ERR_TOOLARGE, ERR_NOMEM. */
     int (*send)(struct transport *t, uint64_t peer, uint64_t key, const struct net_parts *parts,
                 unsigned flags);
     /* Any thread. Writes the messages that were deferred with SEND_LATER. */

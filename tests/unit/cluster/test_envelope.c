@@ -2,6 +2,7 @@
 #include <string.h>
 #include "base/err.h"
 #include "cluster/envelope.h"
+#include "net/frame.h"
 #include "net/transport.h"
 #include "proc/deadline.h"
 
@@ -253,6 +254,40 @@ static void the_key_depends_on_the_sender_only(void **state)
     msg_free(m);
 }
 
+/* True if `later` waits for `earlier`, which has another key; see struct net_order. */
+static bool follows(struct net_order later, struct net_order earlier, uint64_t earlier_key)
+{
+    return later.is_by_receiver != earlier.is_by_receiver && (later.receivers & earlier.receivers) &&
+           (later.follows >> frame_lane(earlier_key) & 1);
+}
+
+static void a_message_to_an_address_follows_only_those_that_may_reach_its_process(void **)
+{
+    struct pid sender = {0, 1, 1}, router = {0, 2, 1}, child = {4, 8, 9}, other = {4, 9, 9};
+    struct msg to_child = {.kind = MSG_CAST, .from = sender, .to = child};
+    struct msg to_other = {.kind = MSG_CAST, .from = sender, .to = other};
+    struct msg call = {.kind = MSG_CALL, .flags = MSG_ADDRESSED, .from = sender, .to = child};
+    struct msg cast = {.kind = MSG_CAST, .flags = MSG_ADDRESSED, .from = router, .to = child};
+    uint64_t key = envelope_key(&to_child);
+
+    const struct msg *addressed[] = {&call, &cast};
+    for (size_t i = 0; i < 2; i++) {
+        struct net_order order = envelope_order(addressed[i], false);
+        assert_true(follows(order, envelope_order(&to_child, false), key));
+        assert_true(follows(envelope_order(&to_child, false), order, envelope_key(addressed[i])));
+        assert_true(follows(order, envelope_broadcast_order((struct pid[]){other, child}, 2), key));
+
+        assert_false(follows(order, envelope_order(&to_other, false), key));
+        assert_false(follows(order, envelope_broadcast_order(&other, 1), key));
+        assert_false(follows(envelope_order(&to_other, true), order, envelope_key(addressed[i])));
+    }
+
+    struct net_order named = envelope_order(&to_other, true);
+    assert_true(follows(envelope_order(&call, false), named, key));
+    assert_false(follows(envelope_order(&cast, false), named, key));
+    assert_int_equal(envelope_order(&call, false).follows, 1u << frame_lane(key));
+}
+
 static void a_deadline_travels_as_the_time_remaining(void **state)
 {
     struct pair p;
@@ -287,6 +322,7 @@ int main(void)
         cmocka_unit_test(calls_links_and_monitors_require_a_sender),
         cmocka_unit_test(truncated_or_corrupted_envelopes_are_decoded_safely),
         cmocka_unit_test(the_key_depends_on_the_sender_only),
+        cmocka_unit_test(a_message_to_an_address_follows_only_those_that_may_reach_its_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

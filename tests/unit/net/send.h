@@ -12,7 +12,7 @@ static inline int session_send(struct session *s, uint64_t key, const void *data
     int err = session_prepare(&m, key, NET_WHOLE(data, len));
     if (err)
         return err;
-    err = session_queue(s, &m, flags);
+    err = session_queue(s, &m, &(struct net_order){}, flags);
     session_drop(m);
     return err;
 }

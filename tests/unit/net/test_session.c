@@ -291,10 +291,10 @@ static void count_release(void *count)
 
 static int send_lent(struct session *s, const uint8_t *body, size_t len, int *released)
 {
-    struct net_parts parts = {"head", 4, body, len, count_release, released};
+    struct net_parts parts = {"head", 4, body, len, count_release, released, {}};
     struct session_message *m;
     assert_int_equal(session_prepare(&m, 1, &parts), 0);
-    int err = session_queue(s, &m, 0);
+    int err = session_queue(s, &m, &parts.order, 0);
     session_drop(m);
     return err;
 }

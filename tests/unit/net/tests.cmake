@@ -1,3 +1,3 @@
-dz_unit_test(net admission channel fault frame handshake hello http_client http_coding hub link lookup operations reassembly session tls
-  tls_files tls_protocol tls_secret transport socket_owner transport_uv LABELS tsan)
+dz_unit_test(net admission channel fault frame handshake hello http_client http_coding hub link lookup operations order reassembly session
+  tls tls_files tls_protocol tls_secret transport socket_owner transport_uv LABELS tsan)
 dz_fault_test(net fault hub transport_uv)

@@ -186,6 +186,21 @@ describe("a request", function()
     contains(raises("connect_failed", request, { url = url, max_redirects = 0 }).message, "incomplete")
   end)
 
+  it("offers no compression with a range, unless the caller does", function()
+    local url = url_of((mirror()))
+    local function offers(headers)
+      local values = {}
+      for value in request({ url = url, headers = headers }).body:lower():gmatch "\naccept%-encoding: ([^\r]*)" do
+        table.insert(values, value)
+      end
+      return values
+    end
+
+    equal(offers { Range = "bytes=0-999" }, { "identity" })
+    equal(offers { Range = "bytes=0-999", ["Accept-Encoding"] = "br" }, { "br" })
+    contains(offers({})[1], "gzip")
+  end)
+
   it("decodes a range that covers only the beginning of a compressed body", function()
     local stored_block = "\31\139\8\0\0\0\0\0\0\3\1\5\0\250\255hel" -- of "hello"
     local headers = "Content-Encoding: gzip\r\nContent-Range: bytes 0-17/28\r\n"

@@ -216,6 +216,9 @@ local function header_lines(headers)
     lines = lines .. name .. (value:find "%S" and ": " .. value or ";") .. "\n"
   end
 
+  -- Libcurl offers compression by default. A server could then send a range of its compressed copy.
+  if headers.range and not headers["accept-encoding"] then lines = lines .. "accept-encoding: identity\n" end
+
   for name, value in pairs(DEFAULT_HEADERS) do
     if not headers[name] then lines = lines .. name .. ":" .. value .. "\n" end
   end

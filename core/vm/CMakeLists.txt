@@ -27,5 +27,5 @@ dz_layer(vm
     eval.c open.c vm.c
     ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
   USES dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL rt) # before glibc 2.34, the timers are in librt
-# Lua's errors unwind through these files, and must run the cleanup that leaves the core's section.
-set_source_files_properties(hooks/interrupt.c hooks/profile.c lib/uv.c PROPERTIES COMPILE_OPTIONS -fexceptions)
+# Lua's errors unwind through this layer, and must run the cleanup that leaves the core's section.
+target_compile_options(dz_vm PRIVATE -fexceptions)

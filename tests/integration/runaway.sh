@@ -54,6 +54,40 @@ LUA
   expect out "hook"
 }
 
+a_worker_that_blocks_after_a_caught_error_is_replaced() {
+  write behaviors/careless.lua <<'LUA'
+local dozor = require "dozor"
+local MISTAKES = {
+  call = function() dozor.call("nobody", "get") end,
+  cast = function() dozor.cast(dozor.self(), print) end,
+  send = function() dozor.send(dozor.self(), print) end,
+  receive = function() dozor.receive "soon" end,
+}
+local M = {}
+function M.init() return {} end
+function M.handle_cast(name)
+  assert(not pcall(MISTAKES[name]))
+  dozor.uv.sleep(2 ^ 31 - 1)
+end
+return M
+LUA
+  write careless.lua <<'LUA'
+local dozor, away = require "dozor", require "away"
+for _, child in ipairs(away.children) do child.behavior = "careless" end
+for _, name in ipairs { "call", "cast", "send", "receive" } do
+  local sup = dozor.supervisor.start { children = away.children }
+  local child = away.find(sup)
+  dozor.monitor(child.pid)
+  dozor.cast(child.pid, name)
+  print(name, dozor.receive("infinity").reason)
+  dozor.supervisor.stop(sup)
+end
+dozor.shutdown(0)
+LUA
+  run 0 "$dozor" run --workers 2 --max-turn-ms 300 "$work/careless.lua"
+  [ "$(grep -c "worker_stuck" "$work/out.log")" = 4 ] || fail "a worker was not replaced"
+}
+
 runaway_script_exits_with_1() {
   write stuck.lua <<<'while true do end'
   run 1 "$dozor" run --workers 2 --max-turn-ms 100 "$work/stuck.lua"
@@ -428,6 +462,7 @@ run_tests \
   a_runaway_in_a_durable_message_is_reported_with_that_message \
   a_runaway_is_reported_with_its_message \
   eight_lost_workers_end_the_host_with_70 \
+  a_worker_that_blocks_after_a_caught_error_is_replaced \
   runaway_script_exits_with_1 \
   sigterm_gracefully_stops_a_host_with_a_stuck_worker \
   turn_may_run_indefinitely_without_a_limit \

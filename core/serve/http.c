@@ -18,6 +18,9 @@
 #define FIELDS     100u
 #define KEY_TEXT   24u /* 16 bytes in base64 */
 
+static_assert(LLHTTP_VERSION_MAJOR * 100 + LLHTTP_VERSION_MINOR >= 902,
+              "llhttp 9.2 or later is required, because older versions accept invalid line endings");
+
 static const char go_on[] = "HTTP/1.1 100 Continue\r\n\r\n";
 
 /* A range of the request's bytes. Offsets are used because the buffer may move between reads. */
@@ -34,15 +37,13 @@ struct http {
     llhttp_t parser;
     const uint8_t *data; /* the start of the request; valid only during the current read */
     size_t parsed;
-    size_t checked;  /* bytes that check_lines has seen or skipped */
-    size_t line_at;  /* where the current line begins */
     size_t head_len; /* 0 until the empty line after the headers */
     uint64_t content_length;
     struct span target, body;
     struct buf chunks; /* the body, if it came in chunks or is an upload */
     const char *wrong; /* the reason for refusing the request, or NULL */
     int status;        /* the HTTP status of that refusal */
-    bool after_cr, in_name, has_head, is_chunked, complete, keeps_alive, sent_continue, skips_json;
+    bool in_name, has_head, is_chunked, complete, keeps_alive, sent_continue, skips_json;
     bool is_large; /* the body exceeds max_message_bytes */
     bool awaits_handler;
     bool is_upload; /* the head has been passed on, and the body goes to `chunks` */
@@ -58,37 +59,6 @@ static int refuse(struct http *h, int status, const char *why)
         h->wrong = why;
     }
     return -1;
-}
-
-/* --- line ends --- */
-
-/* Checks the line endings of all bytes up to `end`, except for body data. llhttp 8 accepts a bare CR, a bare
- * LF and folded lines in some places. A proxy may interpret those differently, which would allow request
- * smuggling (RFC 9112, sections 2.2, 5.2 and 11.2). */
-static int check_lines(struct http *h, size_t end)
-{
-    bool after_cr = h->after_cr;
-    for (size_t i = h->checked; i < end; i++) {
-        uint8_t c = h->data[i];
-        if (c > ' ' && !after_cr)
-            continue;
-
-        if (after_cr != (c == '\n'))
-            return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request does not end with CRLF");
-        if (i == h->line_at && (c == ' ' || c == '\t'))
-            return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request begins with whitespace");
-
-        /* The first empty line after the request line ends the headers. */
-        if (after_cr && i == h->line_at + 1 && h->head_len == 0 && h->target.len > 0 && i > h->target.at)
-            h->head_len = i + 1;
-        if (after_cr)
-            h->line_at = i + 1;
-        after_cr = c == '\r';
-    }
-
-    h->after_cr = after_cr;
-    h->checked = end;
-    return 0;
 }
 
 /* --- the parser's callbacks --- */
@@ -156,13 +126,6 @@ static int on_headers_complete(llhttp_t *p)
 static int on_body(llhttp_t *p, const char *at, size_t len)
 {
     struct http *h = http_of(p);
-    size_t from = (size_t)((const uint8_t *)at - h->data);
-    if (check_lines(h, from))
-        return -1;
-    if (h->after_cr)
-        return refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request does not end with CRLF");
-
-    h->checked = from + len;
     if (!h->is_chunked && !h->is_upload)
         return extend(h, &h->body, at, len);
     return buf_append(&h->chunks, at, len) ? refuse(h, HTTP_STATUS_SERVICE_UNAVAILABLE, "out of memory") : 0;
@@ -264,6 +227,16 @@ static const char *check_fields(struct http *h)
                                      : NULL;
 }
 
+/* llhttp enforces CRLF everywhere else, but skips any CR and LF before the request line. A proxy may interpret a
+ * bare one differently, which would allow request smuggling (RFC 9112, sections 2.2 and 11.2). */
+static bool begins_with_bare_line_end(const struct http *h)
+{
+    const uint8_t *at = h->data;
+    while (at[0] == '\r' && at[1] == '\n')
+        at += 2;
+    return *at == '\r' || *at == '\n';
+}
+
 /* Validates the request once all headers have arrived. The version is checked here because llhttp also
  * accepts RTSP and other versions of HTTP. */
 static void check_head(struct http *h, const struct serve_options *o)
@@ -274,7 +247,9 @@ static void check_head(struct http *h, const struct serve_options *o)
         at + sizeof version <= h->head_len && memcmp(h->data + at, version, sizeof version - 1) == 0;
     const char *wrong = is_http ? check_fields(h) : "only HTTP/1.1 and HTTP/1.0 are supported";
 
-    if (wrong)
+    if (begins_with_bare_line_end(h))
+        refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request does not end with CRLF");
+    else if (wrong)
         refuse(h, HTTP_STATUS_BAD_REQUEST, wrong);
     else if (h->parser.method == HTTP_CONNECT) /* the bytes after a CONNECT are not HTTP */
         refuse(h, HTTP_STATUS_NOT_IMPLEMENTED, "the CONNECT method is not supported");
@@ -568,6 +543,13 @@ static void refuse_as_parser(struct http *h, llhttp_errno_t failure, size_t len)
         refuse(h, HTTP_STATUS_BAD_REQUEST, llhttp_get_error_reason(&h->parser));
 }
 
+/* Returns the length of a complete head. Empty lines may precede the request line, so the search begins there. */
+static size_t measure_head(const struct http *h)
+{
+    const uint8_t *end = memmem(h->data + h->target.at, h->parsed - h->target.at, "\r\n\r\n", 4);
+    return end ? (size_t)(end - h->data) + 4 : h->parsed;
+}
+
 /* Continues where the last read ended. */
 static void parse(struct http *h, const struct serve_options *o, const uint8_t *data, size_t len)
 {
@@ -582,12 +564,10 @@ static void parse(struct http *h, const struct serve_options *o, const uint8_t *
     }
 
     h->parsed = h->complete ? (size_t)((const uint8_t *)llhttp_get_error_pos(&h->parser) - data) : len;
-    if (check_lines(h, h->parsed))
-        return;
+    if (h->has_head && !had_head)
+        h->head_len = measure_head(h);
 
-    if (h->complete && h->after_cr)
-        refuse(h, HTTP_STATUS_BAD_REQUEST, "a line in the request does not end with CRLF");
-    else if (h->target.len > HEAD_BYTES)
+    if (h->target.len > HEAD_BYTES)
         refuse(h, HTTP_STATUS_URI_TOO_LONG, "the request line is longer than 16 KiB");
     else if ((h->head_len ? h->head_len : h->parsed) > HEAD_BYTES)
         refuse(h, HTTP_STATUS_REQUEST_HEADER_FIELDS_TOO_LARGE, "the request headers exceed 16 KiB");
@@ -730,13 +710,6 @@ bool http_awaits_handler(const struct http *h)
 
 /* --- uploads --- */
 
-/* The caller discards the parsed bytes of an upload, so the next offsets count from their end. */
-static void forget_parsed(struct http *h)
-{
-    h->line_at = h->line_at == h->parsed ? 0 : SIZE_MAX;
-    h->parsed = h->checked = 0;
-}
-
 /* Builds the message for an upload's head, and keeps the part of the body that has arrived. Returns false if
  * out of memory. */
 static bool begin_upload(struct http **request, struct http *h, struct build *value, struct parsed *out,
@@ -751,7 +724,6 @@ static bool begin_upload(struct http **request, struct http *h, struct build *va
     h->is_upload = true;
     h->sent_continue = h->chunks.len > 0 || !expects_continue(h);
     finish(h, value, out, upgrade);
-    forget_parsed(h);
     return true;
 }
 
@@ -769,13 +741,9 @@ size_t http_upload_feed(struct http *h, const uint8_t *data, size_t len)
     h->parser.data = h;
     llhttp_errno_t failure = llhttp_execute(&h->parser, (const char *)data, len);
 
-    size_t used = h->complete ? (size_t)((const uint8_t *)llhttp_get_error_pos(&h->parser) - data) : len;
-    if ((failure != HPE_OK && !h->complete) || check_lines(h, used) || (h->complete && h->after_cr))
+    if (failure != HPE_OK && !h->complete)
         refuse(h, HTTP_STATUS_BAD_REQUEST, "the request body is malformed");
-
-    h->parsed = used;
-    forget_parsed(h);
-    return used;
+    return h->complete ? (size_t)((const uint8_t *)llhttp_get_error_pos(&h->parser) - data) : len;
 }
 
 struct buf *http_upload_bytes(struct http *h)

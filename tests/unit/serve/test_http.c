@@ -1,6 +1,7 @@
 /* test_http.c - parsing valid and invalid requests, whole and in pieces. tests/spec/http_server_spec.lua tests their handling. */
 #include "options.h"
 
+#include <stdio.h>
 #include <string.h>
 #include "base/err.h"
 #include "base/hash.h"
@@ -101,12 +102,73 @@ static void mutated_requests_are_parsed_safely(void **state)
     serve_options_unref(o);
 }
 
+/* True if the bytes, which arrive in two reads, begin with a request that would reach its handler. */
+static bool is_accepted(const struct serve_options *o, const char *text, size_t cut)
+{
+    struct http *h = NULL;
+    struct websocket *upgrade = NULL;
+    struct parsed frame = {0};
+    struct build b = BUILD_EMPTY;
+    const uint8_t *data = (const uint8_t *)text;
+
+    bool is_done = (cut && http_read(&h, o, false, data, cut, &b, &frame, &upgrade)) ||
+                   http_read(&h, o, false, data, strlen(text), &b, &frame, &upgrade);
+    http_free(h);
+    build_fini(&b);
+    return is_done && !frame.is_reply;
+}
+
+/* Fails if the request is accepted after `replaced` bytes at `at` have become `by`. */
+static void expect_refusal(const struct serve_options *o, const char *valid, size_t at, size_t replaced,
+                           const char *by)
+{
+    char text[512];
+    snprintf(text, sizeof text, "%.*s%s%s", (int)at, valid, by, valid + at + replaced);
+    for (size_t cut = 0; cut < strlen(text); cut++)
+        if (is_accepted(o, text, cut))
+            fail_msg("accepted after a change at byte %zu, with a cut at %zu", at, cut);
+}
+
+/* A proxy may interpret these differently, which would allow request smuggling (RFC 9112, 2.2, 5.2 and 11.2). */
+static void a_bare_cr_a_bare_lf_or_a_folded_line_is_refused_anywhere(void **)
+{
+    static const char *const requests[] = {
+        "\r\nPOST /a?b#c HTTP/1.1\r\nHost: h\r\nEmpty:\r\nBlank: \r\nX: a b \r\nConnection: keep-alive, x\r\n"
+        "Transfer-Encoding: chunked\r\n\r\n2;a=b;c=\"d\\\"\";e\r\nxy\r\n1\r\nz\r\n0\r\nTrailer: "
+        "t\r\nEmpty:\r\n\r\n",
+        "GET http://h/ HTTP/1.0\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
+        "GET / HTTP/1.0\r\n\r\n",
+    };
+    static const char *const line_ends[] = {"\n", "\r", "\n\r", "\r\n ", "\r\n\t", "\r\n x\r\n"};
+    struct serve_options *o = options_new();
+
+    for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
+        const char *valid = requests[i];
+        size_t len = strlen(valid);
+        assert_true(is_accepted(o, valid, 0));
+
+        for (size_t at = 0; at < len; at++) {
+            /* An LF before the last byte would only end the request earlier. */
+            if (at < len - 1)
+                expect_refusal(o, valid, at, 0, "\n");
+            expect_refusal(o, valid, at, 0, "\r");
+
+            /* Whitespace after the last line would belong to the next request. */
+            size_t count = at == len - 2 ? 3 : sizeof line_ends / sizeof *line_ends;
+            for (size_t n = 0; valid[at] == '\r' && n < count; n++)
+                expect_refusal(o, valid, at, 2, line_ends[n]);
+        }
+    }
+    serve_options_unref(o);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(request_parses_the_same_with_any_fragmentation),
         cmocka_unit_test(only_an_http_1_1_client_is_told_to_continue),
         cmocka_unit_test(mutated_requests_are_parsed_safely),
+        cmocka_unit_test(a_bare_cr_a_bare_lf_or_a_folded_line_is_refused_anywhere),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -255,3 +255,83 @@ describe("a pool of programs", function()
     dozor.kill(pid)
   end)
 end)
+
+describe("the successor of a program without a probe", function()
+  local renewal = require "dozor.pool.renewal"
+  local LONGER_THAN_TRIAL = "sleep 0.7"
+
+  local is_held, has_started = false, false
+
+  dozor.behaviors.register("extends_program", {
+    init = function(options)
+      wait_until(function() return not is_held end)
+      local state = program.init(options)
+      has_started = true
+      return state
+    end,
+    handle_call = function(msg, state, from) return program.handle_call({ method = assert(msg.method) }, state, from) end,
+    handle_info = program.handle_info,
+    terminate = program.terminate,
+  })
+
+  dozor.behaviors.register("starts_program", {
+    init = function(options) return { pid = dozor.spawn("program", { options }, { link = true }) } end,
+    handle_call = function(msg, state) return dozor.call(state.pid, msg, "infinity") end,
+    terminate = function(_, state) dozor.stop(state.pid) end,
+  })
+
+  --- Starts a pool whose program runs a file, and answers with the `version` that the file sets. Returns the pool, a function that
+  --- rewrites the file, and one that ends the pool.
+  local function start_pool(behavior)
+    local path = os.tmpname()
+    local function edit(text)
+      local file = assert(io.open(path, "w"))
+      file:write(text)
+      file:close()
+    end
+    edit "version=1"
+
+    local options = worker "answer $version"
+    options.command = (". %s; %s"):format(path, options.command)
+    local pool = dozor.spawn("pool", { { behavior = behavior, args = { options }, size = 1, start_timeout_ms = "infinity" } })
+    equal(program.call(pool, "version", nil, "infinity"), 1)
+
+    return pool, edit, function()
+      dozor.stop(pool, nil, "infinity")
+      os.remove(path)
+    end
+  end
+
+  for _, behavior in ipairs { "program", "extends_program", "starts_program" } do
+    it(("is refused if it fails after a slow start, and accepted otherwise, as %s"):format(behavior), function()
+      local pool, edit, finish = start_pool(behavior)
+      edit(LONGER_THAN_TRIAL .. "; exit 3")
+      equal(raises("init_failed", renewal.request, pool).replaced, 0)
+      equal(program.call(pool, "version", nil, "infinity"), 1)
+
+      edit "version=2"
+      equal(renewal.request(pool), 1)
+      equal(program.call(pool, "version", nil, "infinity"), 2)
+      finish()
+    end)
+  end
+
+  for _, stage in ipairs { "is being spawned", "is loading" } do
+    it(("is ended if the command is interrupted while it %s"):format(stage), function()
+      local pool, edit, finish = start_pool "extends_program"
+      edit "exec sleep 3600"
+      is_held, has_started = stage == "is being spawned", false
+
+      local command = dozor.spawn(renewal.request, { pool })
+      wait_until(function() return dozor.pool.stats(pool).size == 2 and (is_held or has_started) end)
+      dozor.kill(command)
+      wait_until(function() return not dozor.alive(command) end)
+      equal(dozor.pool.stats(pool).queued, 0) -- the pool has now seen the interruption
+      is_held = false
+
+      wait_until(function() return dozor.pool.stats(pool).size == 1 end)
+      equal(program.call(pool, "version", nil, "infinity"), 1)
+      finish()
+    end)
+  end
+end)

@@ -1,0 +1,55 @@
+--- loading.lua - tells a pool whether the programs of a new member are still loading.
+---
+--- A program without a readiness probe counts as started as soon as it runs. If it has a protocol, it shows
+--- that it has loaded by reading its input. The member's behaviour may wrap `program` and have its own
+--- messages, so the pool asks a *reporter* instead: a hidden process that is named after the program's.
+
+local process = require "dozor.process"
+local spawn = require "dozor.runtime.spawn"
+
+local M = {}
+
+---@param owner dozor.Pid
+---@return string
+local function reporter_name(owner) return "dozor.loading " .. tostring(owner) end
+
+--- Starts the reporter of the calling process's program. It exits with that process.
+---@param has_read fun(): boolean whether the program has read from its input; must not wait
+function M.start_reporter(has_read)
+  local owner = process.self()
+  local reporter = {
+    init = function() return { monitor = process.monitor(owner) } end,
+    handle_call = function() return { is_loading = not has_read() } end,
+    handle_info = function() process.exit() end,
+  }
+  spawn.hidden(reporter, {}, { name = reporter_name(owner) })
+end
+
+--- Returns the reporters of `member`, and of the processes that it is linked to or monitors. Waits.
+---@param member dozor.Pid
+---@return dozor.Pid[]
+function M.reporters_of(member)
+  local has_replied, info = pcall(process.info, member)
+  local owners = has_replied and info and { { member }, info.links, info.monitors } or { { member } }
+
+  local reporters = {}
+  for _, pids in ipairs(owners) do
+    for _, pid in ipairs(pids) do
+      reporters[#reporters + 1] = process.whereis(reporter_name(pid))
+    end
+  end
+  return reporters
+end
+
+--- True if one of these programs is running, and has not read from its input yet. Waits.
+---@param reporters dozor.Pid[]
+---@return boolean
+function M.is_any_loading(reporters)
+  for _, reporter in ipairs(reporters) do
+    local is_running, reply = pcall(process.call, reporter, "is_loading", "infinity")
+    if is_running and reply.is_loading then return true end
+  end
+  return false
+end
+
+return M

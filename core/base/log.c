@@ -160,6 +160,15 @@ static bool needs_quotes(const char *s)
     return false;
 }
 
+/* Writes a key or a value of the text format, in quotes if it could pass for several fields. */
+static void put_word(struct line *l, const char *s)
+{
+    if (needs_quotes(s))
+        put_quoted(l, s, false);
+    else
+        put_escaped(l, s, false, false);
+}
+
 #define LONG_VALUE 60 /* on a terminal, longer or multi-line values are printed below the log line */
 
 static bool is_long(const char *value)
@@ -189,7 +198,7 @@ static void put_block(struct line *l, const char *name, const char *value)
 {
     put(l, "\n    ", 5);
     if (strcmp(name, "traceback") != 0) {
-        put_escaped(l, name, false, false);
+        put_word(l, name);
         put(l, ": ", 2);
     }
     put_lines(l, value, "\n    ", "  ");
@@ -228,12 +237,9 @@ static void text_line(struct line *l, bool terminal, const char *text, const str
             continue;
 
         put_text(l, *l->node && strcmp(fields[i].name, "node") == 0 ? " _" : " ");
-        put_escaped(l, fields[i].name, false, false);
+        put_word(l, fields[i].name);
         put(l, "=", 1);
-        if (needs_quotes(value))
-            put_quoted(l, value, false);
-        else
-            put_escaped(l, value, false, false);
+        put_word(l, value);
     }
 
     if (*l->node) {

@@ -9,6 +9,9 @@
 #define UTF8_MAX_BYTES 4
 #define UTF8_MARK      "\xef\xbb\xbf" /* the byte order mark, U+FEFF */
 
+/* U+2400, which stands for a zero byte in text that is passed on as a C string. */
+#define UTF8_NUL_SYMBOL "\xe2\x90\x80"
+
 /* Returns the length in bytes of the UTF-8 character at `s`, or 0 if the sequence is invalid. Reads at most
  * `len` bytes (`len` must be at least 1) and never reads past a zero byte. */
 static inline size_t utf8_len(const uint8_t *s, size_t len)

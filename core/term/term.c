@@ -9,6 +9,7 @@
 #include "base/ascii.h"
 #include "base/decimal.h"
 #include "base/err.h"
+#include "base/utf8.h"
 #include "term/read.h"
 #include "term/secret.h"
 
@@ -228,7 +229,7 @@ struct out {
     enum redaction redaction;
 };
 
-static void put(struct out *o, const char *s, size_t len)
+static void put_bytes(struct out *o, const char *s, size_t len)
 {
     if (o->cut || len == 0)
         return;
@@ -239,6 +240,20 @@ static void put(struct out *o, const char *s, size_t len)
     }
     memcpy(o->text + o->len, s, len);
     o->len += len;
+}
+
+/* The output is a C string, which a zero byte would end. */
+static void put(struct out *o, const char *s, size_t len)
+{
+    const char *zero;
+    while (!o->cut && len > 0 && (zero = memchr(s, 0, len))) {
+        size_t before = (size_t)(zero - s);
+        put_bytes(o, s, before);
+        put_bytes(o, UTF8_NUL_SYMBOL, sizeof UTF8_NUL_SYMBOL - 1);
+        s += before + 1;
+        len -= before + 1;
+    }
+    put_bytes(o, s, len);
 }
 
 static void put_text(struct out *o, const char *s)

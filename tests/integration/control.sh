@@ -609,7 +609,7 @@ dozor.supervisor.start { children = { { id = "stays", behavior = "counter" } } }
 local spec = { restart_intensity = { max_restarts = 0, within_ms = 1000 }, children = { { id = "x", name = "x", behavior = "doomed" } } }
 dozor.supervisor.start(spec)
 dozor.cast("x", "boom")
-dozor.log.info("paid\nin full", { cents = 12, order = { 1 }, who = "ann b" })
+dozor.log.info("paid\nin full", { cents = 12, order = { 1 }, who = "ann b", ["x=1 y"] = 2 })
 dozor.sleep "infinity"
 LUA
   start a "$dozor" run --log-format json --node "$a" "$work/paid.lua"
@@ -619,12 +619,31 @@ LUA
   wait_until 10 says a "\"peer_node\":\"$b\",\"reason\":\"joined\",\"node\":\"$a\"" || fail "a does not name both nodes"
   wait_until 10 says b "node up peer_node=$a reason=joined node=$b" || fail "b does not name both nodes"
   run 0 "$dozor" logs --node a
-  expect out "info  paid\\nin full cents=12 order=[1] who=\"ann b\" node=$a"
+  expect out "info  paid\\nin full cents=12 order=[1] who=\"ann b\" \"x=1 y\"=2 node=$a"
   run 0 "$dozor" logs a
   ! says out cents || fail "the name of its writer makes a line match"
 }
 
+a_zero_byte_hides_nothing_and_a_key_cannot_imitate_fields() {
+  write zero.lua <<'LUA'
+local dozor = require "dozor"
+dozor.log.info("first\0second", { name = "admin\0.example", ["a\0b"] = 1, ["a=1 role"] = "root" })
+dozor.spawn(function() error("crash\0cause", 0) end, {}, { monitor = true })
+dozor.receive "infinity"
+error("script\0cause", 0)
+LUA
+  run 1 "$dozor" run "$work/zero.lua"
+  expect err 'first␀second a␀b=1 "a=1 role"=root name=admin␀.example'
+  expect err "crash␀cause"
+  expect err "script␀cause"
+  run 1 "$dozor" run --log-format json "$work/zero.lua"
+  expect err '"text":"first␀second","a␀b":1,"a=1 role":"root","name":"admin␀.example"'
+  expect err "crash␀cause"
+  expect err "script␀cause"
+}
+
 run_tests \
+  a_zero_byte_hides_nothing_and_a_key_cannot_imitate_fields \
   json_log_names_its_node_and_is_shown_as_text \
   calls_and_shell_input_are_recorded_without_credentials \
   socket_directory_that_is_not_private_is_reported \

@@ -13,6 +13,27 @@
 
 #define MAX_FIELDS 32
 
+/* Returns a string on the stack as a C string. A zero byte would end that, so it is replaced. */
+static const char *check_text(lua_State *L, int index)
+{
+    size_t len;
+    const char *text = luaL_checklstring(L, index, &len);
+    if (!memchr(text, 0, len))
+        return text;
+
+    luaL_Buffer b;
+    luaL_buffinit(L, &b);
+    for (size_t i = 0; i < len; i++) {
+        if (text[i])
+            luaL_addchar(&b, text[i]);
+        else
+            luaL_addstring(&b, UTF8_NUL_SYMBOL);
+    }
+    luaL_pushresult(&b);
+    lua_replace(L, index);
+    return lua_tostring(L, index);
+}
+
 /* Reads the fields from arguments 3 to 5: the lists of names, values and is_json flags. The strings are left
  * on the stack so that the pointers to them stay valid. */
 static size_t read_fields(lua_State *L, struct log_field *fields)
@@ -21,12 +42,12 @@ static size_t read_fields(lua_State *L, struct log_field *fields)
     if (count > MAX_FIELDS)
         count = MAX_FIELDS;
 
-    luaL_checkstack(L, (int)count * 2 + 4, "log");
+    luaL_checkstack(L, (int)count * 2 + LUA_MINSTACK, "log");
     for (size_t i = 0; i < count; i++) {
         lua_rawgeti(L, 3, (int)i + 1);
         lua_rawgeti(L, 4, (int)i + 1);
-        fields[i].name = luaL_checkstring(L, -2);
-        fields[i].value = luaL_checkstring(L, -1);
+        fields[i].name = check_text(L, lua_gettop(L) - 1);
+        fields[i].value = check_text(L, lua_gettop(L));
 
         fields[i].is_json = false;
         if (lua_istable(L, 5)) {
@@ -89,7 +110,7 @@ static int log_line(lua_State *L)
         size_t count = add_process(L, fields, read_fields(L, fields), pid);
         if (trace_format_id(trace_current(vm_state(L)), trace_id))
             count = add_field(fields, count, "trace_id", trace_id);
-        log_write(log, (enum log_level)level, luaL_checkstring(L, 2), fields, count);
+        log_write(log, (enum log_level)level, check_text(L, 2), fields, count);
     }
 
     lua_pushboolean(L, wanted);

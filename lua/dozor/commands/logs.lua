@@ -62,7 +62,7 @@ function M.readable(line)
 
   local parts = { ("%s %-5s %s"):format(clock, entry.level, one_line(entry.text)) }
   for i, name in ipairs(names) do
-    parts[i + 1] = one_line(name) .. "=" .. field_text(entry[name])
+    parts[i + 1] = field_text(name) .. "=" .. field_text(entry[name])
   end
   return table.concat(parts, " ")
 end

@@ -332,6 +332,24 @@ static void embedder_can_receive_the_log_lines(void **state)
     assert_int_equal(seen.count, 2);
 }
 
+static void a_zero_byte_does_not_cut_a_line_for_the_embedder(void **)
+{
+    static const char script[] = "require('dozor').log.warn('a\\0b', { ['c\\0=d'] = 'e\\0f' })";
+    struct seen seen = SEEN_INIT;
+    dz_host_options options;
+    dz_host *host;
+    dz_host_options_init(&options);
+    options.log = keep_line;
+    options.log_ctx = &seen;
+    options.log_level = "warn";
+
+    assert_int_equal(dz_host_new(&host, &options), 0);
+    assert_int_equal(dz_host_run_code(host, "test", script, sizeof script - 1, 0, NULL), 0);
+    assert_int_equal(dz_host_run(host), 0);
+    dz_host_free(host);
+    assert_string_equal(seen.last, "warn|a␀b \"c␀=d\"=e␀f");
+}
+
 /* --- a log callback that calls the host --- */
 
 static void ignore_event(void *ctx, const dz_reader *event)
@@ -475,6 +493,7 @@ int main(void)
         HOSTED_NEW(requests_fail_if_the_host_is_not_running),
         cmocka_unit_test(versions_and_errors_have_names),
         cmocka_unit_test(embedder_can_receive_the_log_lines),
+        cmocka_unit_test(a_zero_byte_does_not_cut_a_line_for_the_embedder),
         CALLING_LOG(log_callback_may_call_the_host_when_crash_reports_are_suppressed),
         CALLING_LOG(log_callback_may_call_the_host_when_a_worker_cannot_be_created),
         CALLING_LOG(log_callback_on_a_thread_of_the_program_cannot_wait),

@@ -90,6 +90,15 @@ static void ambiguous_values_are_quoted(void **state)
     close_log(&f);
 }
 
+static void a_key_cannot_imitate_other_fields(void **)
+{
+    struct fixture f;
+    open_log(&f, LOG_INFO, 0);
+    log_info(&f.log, "x", "a=1 role", "root", "", "empty", NULL);
+    assert_string_equal(written(&f), "12:34:56.789 info  x \"a=1 role\"=root \"\"=empty\n");
+    close_log(&f);
+}
+
 static void control_bytes_cannot_forge_a_second_line(void **state)
 {
     (void)state;
@@ -296,6 +305,7 @@ int main(void)
         cmocka_unit_test(a_line_has_time_level_text_and_fields),
         cmocka_unit_test(a_line_names_its_node_and_keeps_numbers),
         cmocka_unit_test(ambiguous_values_are_quoted),
+        cmocka_unit_test(a_key_cannot_imitate_other_fields),
         cmocka_unit_test(control_bytes_cannot_forge_a_second_line),
         cmocka_unit_test(utf8_passes_and_other_bytes_are_escaped),
         cmocka_unit_test(control_characters_beyond_ascii_are_escaped),

@@ -64,9 +64,11 @@ local function check_views(world, codes, is_on_peer)
   local status, board = dozor.json.decode(output), world.get("/query/now?key=key").json
   same("the problems of status", listed(status.problems, "code severity"), listed(expected, "code severity"))
   same("the dashboard's problems", listed(board.problems, "code severity subject"), listed(status.problems, "code severity subject"))
-  same("the state of status", status.state, STATES[exit_code])
   same("the dashboard's state", board.state, STATES[exit_code])
-  same("the exit code of status", code, exit_code)
+
+  local is_starting = exit_code == 0 and codes[1] and expected[1].code == "node_starting" and status.up == 1
+  same("the state of status", status.state, is_starting and "starting" or STATES[exit_code])
+  same("the exit code of status", code, is_starting and 1 or exit_code)
   return util.append(status.problems, board.problems)
 end
 

@@ -90,7 +90,7 @@ a_long_turn_is_reported_and_a_longer_job_is_not() {
   expect node "use dozor.compute for a long computation"
   run 0 "$dozor" dump
   grep -q '^compute thread .* busy for' "$work/out.log" || fail "the dump lacks the job"
-  run 0 "$dozor" status --json
+  expect_healthy --json
   expect out '"problems":[]'
   ! says node "jobs.lua" || fail "the job was reported"
 }

@@ -21,9 +21,9 @@ commands_query_a_running_node() {
   start_shop
   wait_until 10 test -S "$work/dozor/$node.sock" || fail "there is no socket"
   [ "$(stat -c %a "$work/dozor/$node.sock")" = 600 ] || fail "the socket is not its user's alone"
-  run 0 "$dozor" status --node "$node"
+  expect_healthy --node "$node"
   expect out "healthy  1 of 1 node up, 1 of 1 child running"
-  run 0 "$dozor" status --node "$node" --json
+  expect_healthy --node "$node" --json
   expect out '"running":1'
   run 0 "$dozor" tree --node "$node"
   expect out "  till  running"
@@ -61,10 +61,10 @@ evaluated_code_does_not_affect_other_processes() {
   children+=("$shell")
   echo 'print "on"; while true do end' >&9
   wait_until 10 says shell on || fail "nothing runs"
-  run 0 "$dozor" status --node "$node"
+  expect_healthy --node "$node"
   kill "$shell"
   exec 9>&-
-  run 0 "$dozor" status --node "$node"
+  expect_healthy --node "$node"
   "$dozor" call --node "$node" till '(function() while true do end end)()' >"$work/call.log" 2>&1 &
   local call=$!
   until gone "$call"; do run 0 "$dozor" tree --node "$node"; done
@@ -99,7 +99,7 @@ LUA
   run 2 "$dozor" status --node "local-$started" # down
   expect out "dozor start site"
   run 0 "$dozor" start --node "local-$started" site
-  run 0 "$dozor" status --node "local-$started"
+  expect_healthy --node "local-$started"
 }
 
 graceful_child_exit_is_shown_as_such() {
@@ -428,7 +428,7 @@ dozor.sleep(100)
 dozor.shutdown(0)
 LUA
   XDG_RUNTIME_DIR="$work/other" run 0 "$dozor" run "$work/hostile.lua" "$(echo "$work"/dozor/*.sock)"
-  run 0 "$dozor" status --node "$node"
+  expect_healthy --node "$node"
   expect out healthy
   gone "$started" && fail "the node has ended"
   return 0

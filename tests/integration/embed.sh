@@ -277,7 +277,7 @@ io.stderr:write "ready\n"'
   link runner
   start app "$work/runner" control "$work/app/main.lua"
   wait_until 20 says app ready || fail "it did not start"
-  run 0 "$work/prefix/bin/dozor" status
+  dozor="$work/prefix/bin/dozor" expect_healthy
   run 0 "$work/prefix/bin/dozor" call x 1
   expect out found
   rm "$work/app/behaviors/beside.lua"

@@ -81,6 +81,14 @@ says() { grep -sqF -- "$2" "$work/$1.log"; }
 expect() { says "$1" "$2" || fail "$1.log does not say: $2"; }
 # A node's log has a thread of its own, so a line may appear after the effect that it describes.
 expect_soon() { wait_until says "$1" "$2" || fail "$1.log does not say: $2"; }
+
+# expect_healthy [OPTION...]: `dozor status` exits with 0, once the nodes are no longer all starting.
+expect_healthy() {
+  has_started() { ! grep -qE '^starting |"state":"starting"' <<<"$(timeout $((120 * time_scale)) "$dozor" status "$@" 2>&1)"; }
+  wait_until has_started "$@" || fail "the nodes are still starting"
+  run 0 "$dozor" status "$@"
+}
+
 gone() { ! kill -0 "$1" 2>/dev/null; }
 
 # have_ended PID...: each process is gone or a zombie.

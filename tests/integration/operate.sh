@@ -59,10 +59,10 @@ tells() { # tells TEXT COMMAND...
 
 children_can_be_stopped_started_killed_moved_and_called() {
   start_cluster
-  run 0 "$dozor" status
+  expect_healthy
   expect out "healthy  3 of 3 nodes up, 13 of 13 children running"
   run 0 "$dozor" stop c-1
-  run 0 "$dozor" status
+  expect_healthy
   expect out "meters/c-1  stopped manually"
   run 2 "$dozor" call c-1 x
   expect err "meters/c-1 is not running"
@@ -146,7 +146,7 @@ drain_moves_children_off_a_node() {
   run 0 "$dozor" drain b
   expect out "4 children moved off b"
   expect out "b  is empty and can be stopped"
-  run 0 "$dozor" status
+  expect_healthy
   expect out "b  is draining"
   run 0 "$dozor" undrain b
   run 0 "$dozor" shell --node a <<'LUA'
@@ -262,7 +262,7 @@ supervisor_that_gave_up_is_shown_with_the_cause_and_can_be_restarted() {
   run 0 "$dozor" start billing
   run 0 "$dozor" stop billing
   wait_until 10 tells "billing  running on a" restart billing || fail "restart does not bring it back"
-  run 0 "$dozor" status
+  expect_healthy
   run 0 "$dozor" call tariffs x
   run 0 "$dozor" shell --node a <<'LUA'
 dozor.supervisor.start { name = "slow", children = { { id = "s", behavior = "meter", backoff = { first_ms = 1e6, max_ms = 1e6 } } } }
@@ -309,7 +309,7 @@ print(err.message)
 LUA
   start full prlimit --nofile="$(ulimit -Hn):" "$dozor" run --store "$work/full" "$work/full.lua"
   wait_until 60 says full "all 256 worker threads on this host are in use" || fail "the threads were not used up"
-  run 0 "$dozor" status
+  expect_healthy
   run 0 "$dozor" call eve 5
   run 0 "$dozor" state show eve
   expect out "sum = 5"
@@ -392,11 +392,11 @@ supervisor_restarted_on_another_node_is_not_reported_as_missing() {
   run 0 "$dozor" kill billing
   wait_until 10 tells "billing  exited" status || fail "nobody knows that it has ended"
   run 0 "$dozor" shell --node b <<<'dozor.supervisor.start { name = "billing", children = {} }'
-  run 0 "$dozor" status
+  expect_healthy
   run 0 "$dozor" stop billing
   expect out "a script may also start it"
   wait_until 10 tells "billing  stopped manually" status || fail "nobody knows that it was stopped"
-  run 0 "$dozor" status
+  expect_healthy
 }
 
 a_reload_that_fails_halfway_is_undone() {
@@ -432,7 +432,7 @@ LUA
   run 0 "$dozor" stop billing
   wait_until 10 tells "billing  running on a" start billing || fail "the child hides the stopped supervisor"
   run 0 "$dozor" stop "x'; exit 7"
-  run 0 "$dozor" status
+  expect_healthy
   run 0 bash -c "\"\$0\" $(grep -o "start .*" "$work/out.log")" "$dozor"
   expect out "running on"
 }
@@ -611,7 +611,7 @@ a_failed_node_is_lost_until_it_is_replaced_or_forgotten() {
   run 2 "$dozor" nodes forget c
   expect err "c is not a lost node"
   run 0 "$dozor" nodes forget d
-  run 0 "$dozor" status
+  expect_healthy
   fails d
   sees "d  exited with an error" status
   start e "$dozor" run --node "e@127.0.0.1:$((port + 1))" --seeds "$seed" --store memory --expect-nodes 4 "$work/idle.lua"

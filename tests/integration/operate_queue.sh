@@ -165,7 +165,7 @@ a_host_with_its_own_store_retries_messages_and_reports_unknown_receivers() {
     expect err "1 durable message is waiting for it; see dozor queue ls boxs/x"
   done
   run 0 "$dozor" queue discard boxs/x "$(first_id boxs)"
-  run 0 "$dozor" status
+  expect_healthy
 
   has_index() { sql "SELECT name FROM sqlite_master" && says out dozor_index_; }
   wait_until 20 has_index || fail "the index is not built"
@@ -177,7 +177,7 @@ a_host_without_a_store_does_not_get_one() {
   write none/main.lua <<<'io.stderr:write "ready\n" require("dozor").sleep "infinity"'
   start host "$dozor" run "$work/none/main.lua"
   wait_until 20 says host ready || fail "the host does not start"
-  run 0 "$dozor" status
+  expect_healthy
   run 0 "$dozor" queue ls
   run 0 "$dozor" queue retry boxes
   run 2 "$dozor" queue show boxes/ann

@@ -77,7 +77,7 @@ place() { tells "running on $2" why "$1" || run 0 "$dozor" move "$1" "$2"; }
 shared_supervisor_is_shown_and_managed_as_one_across_nodes() {
   start_cluster '{ name = "jobs", children = rooms(9) },'
   run 0 "$dozor" rebalance jobs
-  run 0 "$dozor" status
+  expect_healthy
   expect out "healthy  3 of 3 nodes up, 9 of 9 children running"
   run 0 "$dozor" tree jobs
   expect out "jobs  one_for_one, shared by a, b, c"
@@ -93,7 +93,7 @@ shared_supervisor_is_shown_and_managed_as_one_across_nodes() {
   run 0 "$dozor" restart jobs
   answers 5 jobs/j-1 0
   run 0 "$dozor" stop j-1
-  run 0 "$dozor" status
+  expect_healthy
   expect out "8 of 9 children running"
   expect out "jobs/j-1  stopped"
   run 0 "$dozor" why j-1
@@ -322,7 +322,7 @@ a_shared_tree_moves_stops_and_starts_again_after_it_gave_up() {
   place shop b
   run 0 "$dozor" tree
   expect out "shop  one_for_all on b, shared by a, b, c"
-  run 0 "$dozor" status --node a
+  expect_healthy --node a
   run 0 "$dozor" drain b
   expect out "shop  the whole tree moved off b"
   run 0 "$dozor" stop shop

@@ -223,7 +223,7 @@ why_explains_a_workflow_and_status_finds_a_lost_child() {
   sees "workflow done" why "$first"
   expect out "its parent: dozor why rollouts/r1"
   matches '^    hold +step +done .* 1 attempt$'
-  run 0 "$dozor" status
+  expect_healthy
   run 0 "$dozor" stop "$second"
   sees "waits for its child $second, which has been stopped" status
   run 0 "$dozor" why rollouts/r1
@@ -238,7 +238,7 @@ why_explains_a_workflow_and_status_finds_a_lost_child() {
   run 0 "$dozor" history rollouts/r1
   matches ' item probe\[2\] +failed after .* error: .*no route' && matches ' map probe +done after .* 2 of 3 done, 1 failed +trace [0-9a-f]{8}$'
   matches ' end +failed +error: an operator has aborted the workflow +1 signal never taken$'
-  run 0 "$dozor" status
+  expect_healthy
 }
 
 # `dozor reload` lists the children in this way, while idle workflows go to sleep.

@@ -218,7 +218,7 @@ the_dockerfile_runs_the_config() {
   read -ra arguments <<<"$(sed -n 's/^CMD //p' Dockerfile | tr -d '[]",')"
   start container env "${variables[@]}" "$dozor" "${arguments[@]}"
   wait_until 10 greets 1 || fail "nobody greets"
-  run 0 "$dozor" status
+  expect_healthy
   [ -d dozor-state ] || fail "the state is not on the volume"
   stop_last
 }

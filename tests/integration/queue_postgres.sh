@@ -94,7 +94,7 @@ a_late_message_degrades_the_status_and_a_large_backlog_hides_no_failure() {
   is_ready host
   ask "INSERT INTO large_message (is_parked, receiver, sender, id, attempts, body, created_at)
     SELECT true, 'boxes/a', 'boxes/s', int4send(n), 0, '', now() FROM generate_series(1, 100001) n"
-  run 0 "$dozor" status --json
+  expect_healthy --json
   json_is 'j.queue.count == 100000 and j.queue.is_partial'
   ask "UPDATE large_message SET created_at = now() - interval '61 s' WHERE seq <= 2; DELETE FROM large_message WHERE seq = 3"
   ask "INSERT INTO large_message (is_parked, receiver, sender, id, attempts, retry_at, cause, is_json, body, created_at)

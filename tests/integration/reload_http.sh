@@ -172,7 +172,7 @@ streams_keep_their_code_and_do_not_delay_the_reload() {
     [[ $line == *v1 ]] || fail "connection $fd got $line"
   done
   ! read -r -t 0 -u 7 || fail "the stream has ended"
-  run 0 "$dozor" status --json
+  expect_healthy --json
   expect out '"problems":[]'
 }
 

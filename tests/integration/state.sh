@@ -653,7 +653,8 @@ shared_file_being_created_is_not_mistaken_for_a_truncated_one() {
   start second bash -c 'exec "$@" 9<&-' - "$dozor" run --store "shared:$work/creating/made" "$work/count.lua" 1
   wait_until 10 waits_for_turn "$started" || fail "it does not wait for the other node"
   wait_until 20 says second "the store has not been opened yet" || fail "the log does not say what it waits for"
-  run 0 "$dozor" status --node "local-$started"
+  run 1 "$dozor" status --node "local-$started"
+  expect out "starting  1 of 1 node up"
   expect out node_starting
   expect out "has not been opened yet"
   cp "$work/whole" "$work/creating/made.db"

@@ -324,7 +324,7 @@ each_certificate_is_renewed_and_reported_by_itself() {
   issue_site shop new.example.org
   expect_served late -servername late.example.com
   expect_served shop -servername new.example.org
-  run 0 "$dozor" status
+  expect_healthy
 }
 
 is_closed() { ! (: <"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }

@@ -15,7 +15,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local LINES = 15
-local EXIT_CODES = { healthy = 0, degraded = 1, down = 2 }
+local EXIT_CODES = { healthy = 0, starting = 1, degraded = 1, down = 2 }
 local IS_ABOUT_ENDED = util.set_of { "supervisor_failed", "supervisor_stopped", "children_down" }
 
 local function headline(sum)
@@ -73,6 +73,8 @@ end
 ---@param client dozor.control.Client
 function M.status(client)
   local report = report_for(client)
+  -- Only this command has that state, because a start is no reason for an alert or an event.
+  if report.state == "healthy" and reports.is_starting(report) then report.state = "starting" end
   if client.options.json then
     client.json(report)
   else

@@ -243,4 +243,15 @@ function M.build(replies, silent, unresponsive, awaited_nodes)
   return util.merge(report, { nodes = size, problems = problems, state = state }), notable
 end
 
+--- Whether all nodes that have replied are starting, so that none can serve yet.
+---@param report dozor.health.Report
+---@return boolean
+function M.is_starting(report)
+  local is_node_starting = {}
+  for _, problem in ipairs(report.problems) do
+    if problem.code == "node_starting" then is_node_starting[problem.node] = true end
+  end
+  return report.up > 0 and #util.sorted_keys(is_node_starting) == report.up
+end
+
 return M

@@ -29,14 +29,14 @@ local function new_random(text)
   end
 end
 
---- Large messages are costly, so each condition has them for one sender to an address, whose router they can fill, for one
---- sender to a program, and in few other cells.
+--- Large messages are costly. About every second condition has them for one sender to an address, whose router they can fill, and to
+--- a program. Few other cells have them.
 local function size_of(cell, random)
-  local chosen = senders[new_random(cell.condition)(1, #senders)]
+  local chosen = senders[new_random(cell.condition)(1, 2 * #senders)]
   if cell.destination == "program" then
     return (cell.sender == chosen or cell.condition == "very_slow") and LARGE_LINES or SHORT_LINES
   end
-  if cell.destination ~= "address" then return random(1, 60) == 1 and LARGE or SMALL end
+  if cell.destination ~= "address" then return random(1, 100) == 1 and LARGE or SMALL end
 
   local is_plain_crash = cell.condition == "crashing" and cell.sender.name == "plain"
   return (cell.sender == chosen or is_plain_crash) and LARGE or SMALL
@@ -49,7 +49,9 @@ local function most_waiting(cell, size)
   local most = cell.mailbox_holds * math.min(share, 1) + 2 * size.batch
 
   if cell.destination == "group" then most = cell.mailbox_holds + size.batch end
-  if cell.destination == "address" then most = most + cell.router_holds * share end
+  if cell.destination == "address" then -- a router that is short of room fills the mailbox to three quarters
+    most = most + cell.router_holds * share + (is_calm and cell.mailbox_holds / 4 or 0)
+  end
   if cell.destination == "program" then most = most + cell.router_holds + PROGRAM_BYTES / size.bytes end
   if cell.command or cell.node ~= cell.sender_node then most = most + LINK_BYTES / size.bytes end
   return most

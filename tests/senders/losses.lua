@@ -15,7 +15,7 @@ local function until_disturbed(cell) return cell.plan.crashes_at or cell.command
 local function a_full_mailbox(cell) return cell.mailbox_holds end
 
 local function a_full_queue(cell)
-  if cell.is_absent then return cell.router_holds end
+  if cell.condition == "unable_to_start" then return cell.router_holds end
   return math.min(cell.mailbox_holds, until_disturbed(cell) or math.huge)
 end
 

@@ -14,9 +14,11 @@ nodes[2] = wait.wait_until(function()
 end)
 local starter = dozor.spawn("starter", {}, { node = nodes[2] })
 
+--- Each node's start waits for the other's, so both must begin together.
 local function start_everywhere(spec)
-  dozor.call(starter, spec, "infinity")
+  dozor.cast(starter, spec)
   dozor.supervisor.start_shared(spec)
+  dozor.call(starter, "has_started", "infinity")
 end
 
 dozor.load_plugin(assert(os.getenv "PLUGIN"))

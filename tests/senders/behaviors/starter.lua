@@ -1,11 +1,9 @@
---- starter.lua - starts the shared supervisor of each call on its own node.
+--- starter.lua - starts the shared supervisor of each cast on its own node.
 
 local dozor = require "dozor"
 
 return {
   init = function() return {} end,
-  handle_call = function(spec)
-    dozor.supervisor.start_shared(spec)
-    return true
-  end,
+  handle_cast = function(spec) dozor.supervisor.start_shared(spec) end,
+  handle_call = function() return true end,
 }

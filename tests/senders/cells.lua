@@ -1,6 +1,7 @@
 --- cells.lua - the cells of the table. A cell is a sender, a destination and a condition. The seed chooses the rest: the size of
 --- the messages, the receiver's node, the kind of its supervisor, the sender's pace, and the times of the condition.
 
+local core = require "dozor.core"
 local senders = require "senders"
 local seed = require "support.seed"
 
@@ -38,8 +39,7 @@ local function size_of(cell, random)
   end
   if cell.destination ~= "address" then return random(1, 100) == 1 and LARGE or SMALL end
 
-  local is_plain_crash = cell.condition == "crashing" and cell.sender.name == "plain"
-  return (cell.sender == chosen or is_plain_crash) and LARGE or SMALL
+  return (cell.sender == chosen or not core.simulated) and LARGE or SMALL
 end
 
 --- Returns the most messages that may be on their way at once, which stands for the memory that the cell may use.
@@ -57,15 +57,16 @@ local function most_waiting(cell, size)
   return most
 end
 
---- `nodes` are the test's own node and at least one other.
-local function new_cell(sender, destination, condition, nodes)
+--- Returns one cell. `nodes` are the test's own node and at least one other.
+function M.new(sender, destination, condition, nodes)
   local id = ("%s-%s-%s"):format(sender.name, destination, condition.name)
   local random = new_random(id)
   local cell = { id = id, sender = sender, destination = destination, condition = condition.name }
-  cell.is_real, cell.path = destination == "program", id .. "/r"
+  cell.is_program, cell.path = destination == "program", id .. "/r"
 
   local size = size_of(cell, random)
   cell.count, cell.bytes, cell.batch, cell.gap_ms = size.count, size.bytes, size.batch, random(0, 1) == 1 and 1 or nil
+  if sender.is_neighbour then cell.gap_ms = nil end
   cell.plan = { per_pause = size.per_pause, pause_ms = size.pause_ms, group = destination == "group" and id or nil }
 
   -- A group is paced as a whole, and not by a member's limit.
@@ -76,6 +77,7 @@ local function new_cell(sender, destination, condition, nodes)
   local can_reach_others = not (sender.cannot_pause and destination == "name")
   cell.sender_node = sender.is_remote and nodes[2] or nodes[1]
   cell.node = not sender.is_remote and can_reach_others and random(1, 3) == 1 and nodes[2] or nodes[1]
+  if sender.is_neighbour then cell.sender_node = cell.node end
   cell.spare_node = nodes[3] or cell.node == nodes[1] and nodes[2] or nodes[1]
 
   condition.prepare(cell, random)
@@ -84,14 +86,18 @@ local function new_cell(sender, destination, condition, nodes)
   return cell
 end
 
---- Returns the cells of one condition. The variable ONLY selects them by a Lua pattern.
+--- The variable ONLY selects cells by a Lua pattern.
+function M.is_selected(cell) return cell.id:find(os.getenv "ONLY" or "") ~= nil end
+
+--- Returns the selected cells of one condition.
 function M.of(condition, destinations, nodes)
   local cells = {}
   for _, sender in ipairs(senders) do
     for _, destination in ipairs(destinations) do
-      local cell = new_cell(sender, destination, condition, nodes)
+      local cell = M.new(sender, destination, condition, nodes)
       local is_possible = not (sender.cannot_pause and destination == "group") -- the C API has no broadcasts
-      if is_possible and cell.id:find(os.getenv "ONLY" or "") then table.insert(cells, cell) end
+      is_possible = is_possible and not (sender.is_neighbour and cell.is_program)
+      if is_possible and M.is_selected(cell) then table.insert(cells, cell) end
     end
   end
   return cells

@@ -6,14 +6,30 @@
 ---   is_absent                       the child is not running when the messages begin, and its start takes `start_ms`
 ---   fails_for_ms                    its starts fail for that long
 ---   command, command_at             the words of a command, and the message after which it begins
+---   has_elder                       the receiver depends on a sibling, during whose start its name is vacant
+---   gated_batch                     the sender holds this batch back, so that the rest of the job meets the crash or the new start
 
 local core = require "dozor.core"
 
 --- A message that the receiver gets while its sender is pausing.
 local function early_message(cell, random) return random(2, cell.count / 10) end
 
+--- Returns the number of messages before the gate, if the cell gets one.
+local function add_gate(cell, random)
+  if cell.is_program or random(1, 3) == 1 and core.simulated then return nil end
+  cell.gated_batch = math.ceil(cell.count / 10 / cell.batch) + 1
+  return (cell.gated_batch - 1) * cell.batch
+end
+
 local function set_command(cell, random, ...)
   cell.restart_ms, cell.command, cell.command_at = random(0, 2000), { ... }, early_message(cell, random)
+  add_gate(cell, random)
+end
+
+local function set_crash(cell, random)
+  local before_gate = add_gate(cell, random)
+  cell.plan.crashes_at = before_gate and before_gate + 1 or early_message(cell, random)
+  cell.restart_ms = random(0, 1) * 500
 end
 
 return {
@@ -21,8 +37,8 @@ return {
   {
     name = "very_slow",
     prepare = function(cell, random)
-      cell.plan.slow_count = cell.is_real and 1 or 5
-      cell.plan.slow_ms = cell.is_real and core.slow_ms + 1000 or random(core.slow_ms + 1000, core.stuck_ms - 1000)
+      cell.plan.slow_count = cell.is_program and 1 or 5
+      cell.plan.slow_ms = cell.is_program and core.slow_ms + 1000 or random(core.slow_ms + 1000, core.stuck_ms - 1000)
     end,
   },
   {
@@ -30,16 +46,19 @@ return {
     is_simulated = true,
     prepare = function(cell) cell.plan.slow_count, cell.plan.slow_ms = 1, 3 * core.stuck_ms end,
   },
+  { name = "crashing", prepare = set_crash },
   {
-    name = "crashing",
-    prepare = function(cell, random) cell.plan.crashes_at, cell.restart_ms = early_message(cell, random), random(0, 1) * 500 end,
+    name = "restarting",
+    prepare = function(cell, random)
+      cell.has_elder = not cell.is_program and (cell.destination == "name" or random(0, 1) == 1)
+      set_command(cell, random, "restart", cell.has_elder and cell.id .. "/elder" or cell.path)
+    end,
   },
-  { name = "restarting", prepare = function(cell, random) set_command(cell, random, "restart", cell.path) end },
   { name = "moving", prepare = function(cell, random) set_command(cell, random, "move", cell.path, cell.spare_node) end },
   { name = "asleep", prepare = function(cell, random) cell.is_absent, cell.start_ms = true, random(0, 3) * 4000 end },
   {
     name = "failing_briefly",
-    prepare = function(cell, random) cell.is_absent, cell.fails_for_ms = true, cell.is_real and 1000 or random(1000, 6000) end,
+    prepare = function(cell, random) cell.is_absent, cell.fails_for_ms = true, cell.is_program and 1000 or random(1000, 6000) end,
   },
   {
     name = "unable_to_start",

@@ -16,15 +16,23 @@ local function name_of(cell) return cell.id .. "-receiver" end
 
 local function blocker_of(cell) return cell.plan.log .. ".blocked" end
 
---- The body of a cell's collector. It also decides how each start of the receiver goes.
+--- The body of a cell's collector. It also decides how each start of the receiver goes, and when its sender's gate opens.
 local function collect(cell, record)
-  local starts = 0
+  local restarts, gated = 0, nil
   while true do
+    local is_gate_open = cell.command and restarts > 0 or #record.got + 1 == cell.plan.crashes_at
+    if gated and is_gate_open then
+      dozor.reply(gated, true)
+      gated = nil
+    end
+
     local msg = dozor.receive()
-    if msg.message == "start" then
-      starts = starts + 1
+    if msg.message == "gate" then
+      gated = msg.from
+    elseif msg.message == "start" then
+      if record.began then restarts = restarts + 1 end
       local fails = cell.fails_for_ms and record.began and dozor.now() < record.began + cell.fails_for_ms
-      dozor.reply(msg.from, { takes_ms = starts > 1 and (cell.start_ms or cell.restart_ms) or 0, fails = fails })
+      dozor.reply(msg.from, { takes_ms = record.began and (cell.start_ms or cell.restart_ms) or 0, fails = fails })
     elseif msg[1] == "got" then
       table.insert(record.got, { msg[2], msg[3], msg[4] })
     elseif msg[1] == "called" then
@@ -37,7 +45,7 @@ end
 
 --- Takes the messages of a program from its log.
 local function read_log(cell, record)
-  local file = cell.is_real and io.open(cell.plan.log)
+  local file = cell.is_program and io.open(cell.plan.log)
   if not file then return end
 
   record.got = {}
@@ -57,7 +65,7 @@ end
 
 local function spec_of(cell)
   local child = { behavior = "receiver", args = { cell.plan }, mailbox_limit = cell.limit, start_timeout_ms = PATIENCE_MS }
-  if cell.is_real then
+  if cell.is_program then
     local plan = dozor.json.encode(cell.plan)
     local words = { dozor.uv.exepath(), "run", "--workers=1", "program.lua", plan }
     child.behavior, child.args = "program", { { command = words, protocol = "jsonrpc", ready = { call = { method = "ping" } } } }
@@ -65,11 +73,16 @@ local function spec_of(cell)
 
   local spec = { name = cell.id, node_selector = { node = cell.node }, restart_intensity = { max_restarts = 100 } }
   if cell.is_absent then
-    spec.idle_timeout_ms = not cell.is_real and 1000 or nil
+    spec.idle_timeout_ms = not cell.is_program and 1000 or nil
     spec.child_template = child
   else
     child.id, child.name = "r", cell.destination == "name" and name_of(cell) or nil
     spec.children = { child }
+  end
+
+  if cell.has_elder then
+    spec.strategy = "rest_for_one"
+    table.insert(spec.children, 1, { id = "elder", behavior = "receiver", args = { { collector = cell.plan.collector } } })
   end
   return spec
 end
@@ -77,11 +90,13 @@ end
 --- Starts the receiver, lets it go to sleep if the cell needs that, and returns the destination.
 local function prepare_receiver(cell, record)
   local address = dozor.address(cell.id, "r")
-  if cell.is_real and cell.fails_for_ms then assert(io.open(blocker_of(cell), "w")):close() end
-  if cell.is_real and cell.is_absent then return address end
+  if cell.is_program and cell.fails_for_ms then assert(io.open(blocker_of(cell), "w")):close() end
+  if cell.is_program and cell.is_absent then return address end
 
   dozor.call(address, { method = "ping" }, PATIENCE_MS)
   local pid = assert(dozor.whereis(address))
+  record.pid = pid
+  if cell.sender.is_neighbour then record.neighbour = dozor.call(pid, "spawn a neighbour") end
   if cell.is_absent then assert(wait_for(cell, record, function() return not dozor.alive(pid) end), "it does not sleep") end
 
   if cell.destination == "pid" then return pid end
@@ -91,7 +106,7 @@ local function prepare_receiver(cell, record)
 end
 
 local function disturb(cell, record)
-  if cell.is_real and cell.fails_for_ms then
+  if cell.is_program and cell.fails_for_ms then
     dozor.sleep(cell.fails_for_ms)
     os.remove(blocker_of(cell))
   elseif cell.command then
@@ -103,8 +118,9 @@ end
 
 local function send(cell, record, to)
   local job = { id = cell.id, to = to, count = cell.count, bytes = cell.bytes, batch = cell.batch, gap_ms = cell.gap_ms }
-  job.collector = record.collector
-  cell.sender.run(job, cell.sender_node)
+  job.collector, job.gated_batch = record.collector, cell.gated_batch
+  if cell.outlasts_crash then job.fatal_message, job.victim = cell.plan.crashes_at, record.pid end
+  cell.sender.run(job, cell.sender_node, record.neighbour)
   record.sending_ms = dozor.now() - record.began
 end
 
@@ -133,7 +149,7 @@ end
 local function run(cell, start_everywhere)
   local record = { got = {}, bystanders = 0 }
   record.collector = dozor.spawn(function() collect(cell, record) end)
-  cell.plan.collector, cell.plan.log = record.collector, cell.is_real and cell.id .. ".log" or nil
+  cell.plan.collector, cell.plan.log = record.collector, cell.is_program and cell.id .. ".log" or nil
   local start = cell.is_shared and start_everywhere or dozor.supervisor.start
   start(spec_of(cell))
 

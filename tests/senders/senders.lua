@@ -1,7 +1,8 @@
---- senders.lua - the kinds of sender. `run(job, other_node)` sends a whole job, and returns when it has been sent.
+--- senders.lua - the kinds of sender. `run(job, node, neighbour)` sends a whole job, and returns when it has been sent.
 ---   cannot_pause     it is C code
 ---   has_one_turn     it sends the whole job in one callback, and so answers no call meanwhile
 ---   is_remote        it runs on the other node
+---   is_neighbour     it is the process `neighbour`, which the receiver has spawned on its own worker
 
 local dozor = require "dozor"
 local flood = require "flood"
@@ -39,6 +40,11 @@ local function remote(job, other_node)
   dozor.stop(pid)
 end
 
+local function beside_receiver(job, _, neighbour)
+  dozor.call(neighbour, { method = "all", job = job }, "infinity")
+  dozor.stop(neighbour)
+end
+
 local function in_init(job) dozor.stop(dozor.spawn("turn_sender", { job, "init" }, { timeout_ms = "infinity" })) end
 
 local function in_durable_turns(job) call_for_each_batch(dozor.address("durable_senders", job.id), job) end
@@ -49,6 +55,7 @@ end
 
 return {
   { name = "plain", run = plain },
+  { name = "neighbour", run = beside_receiver, has_one_turn = true, is_neighbour = true },
   { name = "init", run = in_init, has_one_turn = true },
   { name = "durable", run = in_durable_turns },
   { name = "http", run = in_http_handler, has_one_turn = true },

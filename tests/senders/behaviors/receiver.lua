@@ -1,6 +1,7 @@
 --- receiver.lua - reports each message to its cell's collector, and is in the condition that its plan describes (conditions.lua).
 
 local dozor = require "dozor"
+local flood = require "flood"
 
 local M = {}
 
@@ -17,7 +18,7 @@ end
 
 function M.handle_cast(message, state)
   local plan, note = state.plan, message.params
-  dozor.send(plan.collector, { "got", note.n, note.at, dozor.wall_ms() })
+  dozor.send(plan.collector, { "got", note.n, note.at, flood.now() })
 
   if plan.crashes_at and note.n % plan.crashes_at == 0 and note.n <= CRASHES * plan.crashes_at then error "the receiver has crashed" end
   if note.n <= (plan.slow_count or 0) then dozor.sleep(plan.slow_ms) end
@@ -30,6 +31,6 @@ end
 
 M.handle_info = M.handle_cast
 
-function M.handle_call() return true end
+function M.handle_call(msg) return msg == "spawn a neighbour" and dozor.spawn "turn_sender" or true end
 
 return M

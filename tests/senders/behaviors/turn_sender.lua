@@ -1,4 +1,5 @@
---- turn_sender.lua - sends a batch of a job in each call, or a whole job in `init` or for an HTTP request. It replies to "ping".
+--- turn_sender.lua - sends a batch of a job in each call, or a whole job in `init` or for a call with a `method`, such as
+--- an HTTP request. It replies to "ping".
 
 local dozor = require "dozor"
 local flood = require "flood"
@@ -13,7 +14,7 @@ end
 function M.handle_call(msg, state)
   if msg == "ping" then return true end
   if msg.method then
-    flood.run(state.job, flood.send_batch)
+    flood.run(msg.job or state.job, flood.send_batch)
     return { status = 200, body = "sent" }
   end
 

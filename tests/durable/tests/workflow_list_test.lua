@@ -90,6 +90,7 @@ test("after too many failures a map waits for its running items, raises both tab
   test.equal(state.tolerated, { { index = 2, error = { code = "bounced", message = "bounced", n = 2 } } })
   test.equal({ state.seen, calls }, { { "step_failed", { 1, nil, 3, nil, 5 }, 2, 4 }, 7 })
   test.equal({ state.workflow.error.cause.n, state.workflow.error.results, state.workflow.items.failed }, { 2, nil, 2 })
+  test.equal(state.workflow.items, { total = 9, done = 3, running = 0, failed = 2, cancelled = 0 })
   is_down = false
   W.ref():retry()
   test.equal({ W.ref():result(), calls }, { numbers(9), 7 + 6 })

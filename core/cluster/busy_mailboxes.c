@@ -9,6 +9,10 @@
 #define RENEW_MS 100u
 #define VALID_MS 500u
 
+/* The last field of a frame is a slot index or NO_SLOT, to which IS_BLOCKED may be added. */
+#define NO_SLOT    TABLE_MAX
+#define IS_BLOCKED (2 * TABLE_MAX)
+
 struct made {
     struct list all;
     uint32_t node;
@@ -63,8 +67,8 @@ static void send_frame(struct busy_mailboxes *b, const struct made *a)
         return;
 
     const struct slot *slot = table_find(&b->rt->table, a->sent.receiver);
-    uint32_t awaited,
-        waiting_slot = slot ? table_follow_waits(&b->rt->table, slot, 0, &awaited)->index : TABLE_MAX;
+    const struct slot *last = slot ? table_follow_waits(&b->rt->table, slot, 0) : NULL;
+    uint32_t receiver = (last ? last->index : NO_SLOT) | (a->sent.is_blocked ? IS_BLOCKED : 0);
 
     struct frame_out f;
     frame_begin(&f, CLUSTER_BUSY);
@@ -72,7 +76,7 @@ static void send_frame(struct busy_mailboxes *b, const struct made *a)
     build_uint(&f.build, a->id >> 32);
     build_uint(&f.build, (uint32_t)a->id);
     build_uint(&f.build, a->sent.length);
-    build_uint(&f.build, a->sent.is_nearly_full ? waiting_slot : 0);
+    build_uint(&f.build, a->sent.is_nearly_full ? receiver : 0);
     frame_send_urgent(&f, b->routes, peer);
 }
 
@@ -86,7 +90,8 @@ static void renew(struct busy_mailboxes *b, struct made *a, uint64_t now_ms)
         count_waiting_nodes(b, a->sent.receiver);
     }
 
-    if (a->sent.length != before.length || now_ms - a->sent_ms >= RENEW_MS) {
+    if (a->sent.length != before.length || a->sent.is_blocked != before.is_blocked ||
+        now_ms - a->sent_ms >= RENEW_MS) {
         a->sent_ms = now_ms;
         send_frame(b, a);
     }
@@ -159,8 +164,10 @@ int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_
         return ERR_FORMAT;
 
     uint64_t key = busy_mailboxes_key(&b->rt->nodes, node, high << 32 | low);
-    struct pid receiver = {.node = node, .slot = (uint32_t)slot};
-    set_received(b, key, (struct busy){(uint32_t)length, slot != 0, slot ? receiver : PID_NONE});
+    struct busy busy = {
+        .length = (uint32_t)length, .is_nearly_full = slot != 0, .is_blocked = slot & IS_BLOCKED};
+    busy.receiver = (struct pid){.node = node, .slot = (uint32_t)slot % TABLE_MAX};
+    set_received(b, key, busy);
     return 0;
 }
 

@@ -43,7 +43,6 @@ struct node {
     struct buf held;  /* the messages held back, each stored as a u32 length followed by its bytes */
     uint64_t incarnation; /* incarnation of the current or last session; 0 if never connected */
     uint64_t host_id;
-    uint16_t version;          /* the session's protocol version, which limits what may be sent */
     uint32_t index;            /* the number that identifies the node's host (proc/pid.h) */
     uint64_t lost_incarnation; /* the node's incarnation when it last went down */
     struct detector detector;

@@ -6,7 +6,11 @@
 
 static_assert(BUSY_SLOW_MS % TICK_MS == 0 && BUSY_SLOW_MS / TICK_MS <= UINT8_MAX);
 
-enum verdict { KEEPS_UP, SLOW, STUCK };
+/* A pausing process gets this much longer before it is stuck, so that a stuck receiver releases it first. */
+#define RELEASE_MS 1000u
+
+/* slot.verdict has one of these in its low bits, and above them the value of slot.taken at which it ends. */
+enum verdict { KEEPS_UP, SLOW, BLOCKED, STUCK, VERDICTS };
 
 /* Returns for how long a receiver has been slow, after it has taken `count` messages in a further `ms`. */
 static uint64_t add_period(uint64_t slow_ms, uint64_t count, uint64_t ms)
@@ -33,9 +37,32 @@ static enum verdict observe(struct slot *s, uint64_t now_ms)
         atomic_store_explicit(&s->pace, pace, memory_order_relaxed);
     }
 
-    if (idle_ms >= BUSY_STUCK_MS)
+    uint32_t awaited = table_awaited(s);
+    if (idle_ms >= BUSY_STUCK_MS + (awaited & AWAITED_IN_PAUSE ? RELEASE_MS : 0))
         return STUCK;
+    if (idle_ms >= BUSY_SLOW_MS && (awaited & AWAITED_IN_CALL))
+        return BLOCKED;
     return slow_ms + idle_ms >= BUSY_SLOW_MS ? SLOW : KEEPS_UP;
+}
+
+/* Returns the worse of the current verdict and the lasting one. A verdict lasts for the `length` messages that
+ * are waiting, or for MAILBOX_LONG_MESSAGES. relaxed: as in observe. */
+static enum verdict judge(struct slot *s, uint64_t now_ms, uint32_t length)
+{
+    uint32_t saved = atomic_load_explicit(&s->verdict, memory_order_relaxed), taken = table_taken(s);
+    uint32_t left = (saved - taken * VERDICTS) / VERDICTS;
+    enum verdict lasting = left > 0 && left <= MAILBOX_LONG_MESSAGES ? saved % VERDICTS : KEEPS_UP;
+
+    /* A process that was stuck in its own work is protected again as soon as it takes a message. */
+    enum verdict current = observe(s, now_ms), kept = current;
+    if (current == STUCK && !(table_awaited(s) & AWAITED_IN_PAUSE))
+        kept = SLOW;
+
+    if (kept > lasting) {
+        uint32_t count = length < MAILBOX_LONG_MESSAGES ? length : MAILBOX_LONG_MESSAGES;
+        atomic_store_explicit(&s->verdict, (taken + count) * VERDICTS + kept, memory_order_relaxed);
+    }
+    return current > lasting ? current : lasting;
 }
 
 static bool exceeds_quarters(uint64_t load, uint64_t limit, uint64_t quarters)
@@ -66,14 +93,18 @@ struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
     if (!s)
         return (struct busy){};
 
-    struct busy busy = by_load(table_load(s), atomic_load_explicit(&s->limit, memory_order_relaxed));
+    limit = atomic_load_explicit(&s->limit, memory_order_relaxed);
+    struct busy busy = by_load(table_load(s), limit);
     if (busy.length == 0)
         return busy;
 
-    enum verdict verdict = observe(s, env_now_ms(rt->env));
-    if (verdict == STUCK || (verdict == SLOW && !busy.is_nearly_full))
+    /* A low limit on the number of messages is how a user asks to drop them instead of waiting. */
+    bool protects_slow_receiver = busy.is_nearly_full && limit / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES;
+    enum verdict verdict = judge(s, env_now_ms(rt->env), busy.length);
+    if (verdict == STUCK || (verdict != KEEPS_UP && !protects_slow_receiver))
         return (struct busy){};
 
+    busy.is_blocked = verdict == BLOCKED;
     busy.receiver = to;
     return busy;
 }

@@ -1,6 +1,6 @@
 /* busy.h - decides whether the senders to a process or to a vacant name should pause. Senders on this node
  * (vm/process/pressure.h) and on other nodes (cluster/busy_mailboxes.h) get the same answer.
- * Owns:    the field `pace` of each slot.
+ * Owns:    the fields `pace` and `verdict` of each slot.
  * Threads: any. The results are only hints.
  *
  * A pause can make a sender miss a deadline, so the decision depends on how urgent it is:
@@ -9,6 +9,12 @@
  *   keeping up              more than half full
  *   slow                    more than three quarters full, which is called nearly full
  *   stuck                   never, so the mailbox drops what exceeds its limit
+ *
+ * A pause must not hold up the very reply or message that the receiver needs. Senders recognise the cycles that
+ * are visible on one node. For the others, such as those through a pool or through a third node, a receiver that
+ * has waited in one call for BUSY_SLOW_MS is *blocked*: a sender that has a call to answer does not pause for it. A
+ * cycle of pauses ends when its processes are stuck. These verdicts last until the receiver has taken the messages
+ * that were waiting, or the cycle would cost the same time again for every few messages.
  *
  * lua/dozor/runtime/progress.lua applies the same times to the queues that Lua code keeps. */
 #ifndef PROC_BUSY_H
@@ -26,6 +32,7 @@
 struct busy {
     uint32_t length; /* the messages in the queue, or 0 if senders need not pause */
     bool is_nearly_full;
+    bool is_blocked; /* the receiver may be waiting for a sender, in a way that dozor cannot follow */
     /* The process whose mailbox it is, or PID_NONE. For another node, see busy_mailboxes_find. */
     struct pid receiver;
 };

@@ -70,8 +70,7 @@ struct node_entry {
     atomic_bool unreachable; /* this flag and the next two describe the state of the session */
     atomic_bool suspect;
     atomic_bool overrun;
-    _Atomic uint16_t version; /* the session's protocol version */
-    struct list ended;        /* entry in nodes.ended or nodes.removed */
+    struct list ended; /* entry in nodes.ended or nodes.removed */
     uint64_t ended_ms;
 };
 

@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-#define LONGEST_CHAIN 16 /* of the waits that table_follow_waits follows; they may form a cycle */
+#define LONGEST_CHAIN 16 /* of the waits that table_follow_waits follows */
 
 static uint64_t load_of(uint64_t messages, uint64_t bytes)
 {
@@ -87,6 +87,7 @@ int table_reserve(struct table *t, uint32_t thread, enum rank rank, uint32_t nod
     atomic_store_explicit(&s->dropped, 0, memory_order_relaxed);
     atomic_store_explicit(&s->taken, 0, memory_order_relaxed);
     atomic_store_explicit(&s->pace, (struct pace){}, memory_order_relaxed);
+    atomic_store_explicit(&s->verdict, 0, memory_order_relaxed);
     atomic_store_explicit(&s->waiting_nodes, 0, memory_order_relaxed);
     table_set_awaited(s, 0);
     atomic_store_explicit(&s->named, 0, memory_order_relaxed);
@@ -237,16 +238,15 @@ bool table_overdraw_room(struct slot *s, uint32_t gen, uint32_t bytes, uint32_t 
     return true;
 }
 
-const struct slot *table_follow_waits(const struct table *t, const struct slot *s, uint32_t wanted,
-                                      uint32_t *awaited)
+const struct slot *table_follow_waits(const struct table *t, const struct slot *s, uint32_t wanted)
 {
-    for (int i = 0;; i++) {
-        *awaited = atomic_load_explicit(&s->awaited, memory_order_relaxed);
-        const struct slot *next = table_slot(t, *awaited % AWAITED_IN_PAUSE);
-        if (!next || next->index == wanted || i == LONGEST_CHAIN)
+    for (int i = 0; i < LONGEST_CHAIN; i++) {
+        const struct slot *next = table_slot(t, table_awaited(s) % TABLE_MAX);
+        if (!next || next->index == wanted)
             return s;
         s = next;
     }
+    return NULL;
 }
 
 bool table_next(const struct table *t, uint32_t *index, struct pid *pid)

@@ -56,12 +56,13 @@ struct slot {
     _Atomic uint8_t rank;     /* enum rank */
     _Atomic uint8_t killed;   /* a KILL has been posted to the process's thread */
     _Atomic uint8_t ending;   /* the process is certain to exit, or has been sent a KILL */
-    /* This field and the next two are hints for back-pressure (busy.h). `taken` measures progress: it grows
+    /* This field and the next three are hints for back-pressure (busy.h). `taken` measures progress: it grows
      * when the process dequeues a message, and when the process itself pauses as a sender. */
     _Atomic uint32_t taken;
     _Atomic struct pace pace;
-    /* The slot index of the process that this process has called or is pausing for, or 0. A pause also sets
-     * AWAITED_IN_PAUSE. */
+    _Atomic uint32_t verdict; /* the lasting verdict on that progress (busy.c) */
+    /* 0, or AWAITED_IN_CALL or AWAITED_IN_PAUSE. If the process that this one has called or is pausing for is on
+     * this host, its slot index is added. */
     _Atomic uint32_t awaited;
     /* A busy thread does not read its inbox, so the sender of a STOP or a REQ_HAND_OVER records the message
      * in the next two flags. handover.c uses them to detect a missed save. */
@@ -82,7 +83,8 @@ struct slot {
 };
 
 #define PARENT_REMOTE    1ull
-#define AWAITED_IN_PAUSE TABLE_MAX
+#define AWAITED_IN_CALL  TABLE_MAX
+#define AWAITED_IN_PAUSE (2 * TABLE_MAX)
 /* A load value packs a byte count (the low 36 bits) and a message count (the next 24 bits). In slot.load, the
  * top four bits are a tag derived from the generation. With that tag, a sender can detect that the slot has
  * been reused for another process. */
@@ -226,6 +228,10 @@ static inline void table_count_progress(struct slot *s)
     uint32_t taken = atomic_load_explicit(&s->taken, memory_order_relaxed); /* relaxed: only a hint */
     atomic_store_explicit(&s->taken, taken + 1, memory_order_relaxed);
 }
+static inline uint32_t table_awaited(const struct slot *s)
+{
+    return atomic_load_explicit(&s->awaited, memory_order_relaxed);
+}
 static inline void table_set_awaited(struct slot *s, uint32_t index)
 {
     atomic_store_explicit(&s->awaited, index, memory_order_relaxed); /* relaxed: only a hint */
@@ -293,9 +299,9 @@ static inline bool table_is_long(uint64_t load)
     return load / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES || (load & LOAD_BYTES) > MAILBOX_LONG_BYTES;
 }
 /* Follows the calls and pauses in which `s` waits for other processes of this host. Returns the process that waits
- * for the slot `wanted`, or else the last process of that chain. *awaited receives that process's `awaited`. */
-const struct slot *table_follow_waits(const struct table *t, const struct slot *s, uint32_t wanted,
-                                      uint32_t *awaited);
+ * for the slot `wanted`, or else the last process of that chain. Returns NULL if the chain is too long to follow,
+ * which it also is if it has a cycle. */
+const struct slot *table_follow_waits(const struct table *t, const struct slot *s, uint32_t wanted);
 
 /* Iterates over the pids of all live, visible processes in slot order. Set *index to 0 before the first call.
  * Returns false after the last process. */

@@ -316,6 +316,16 @@ describe("the successor of a program without a probe", function()
     end)
   end
 
+  it("may be one of several that a wrapper starts", function()
+    local options = worker "answer 1"
+    local pid = dozor.spawn {
+      init = function() return { program.init(options), program.init(options) } end,
+      handle_call = function(_, state) return #state end,
+    }
+    equal(dozor.call(pid, "count"), 2)
+    dozor.kill(pid)
+  end)
+
   for _, stage in ipairs { "is being spawned", "is loading" } do
     it(("is ended if the command is interrupted while it %s"):format(stage), function()
       local pool, edit, finish = start_pool "extends_program"

@@ -22,8 +22,8 @@ static inline void activity_note_call(struct vm *vm, struct co *co, bool address
 {
     co->call_ref = co->wait.ref;
     co->calls_address = addressed;
-    if (nodes_is_self(&vm->shared->rt->nodes, co->wait.target.node))
-        table_set_awaited(co->proc->slot, co->wait.target.slot);
+    bool is_local = nodes_is_self(&vm->shared->rt->nodes, co->wait.target.node);
+    table_set_awaited(co->proc->slot, AWAITED_IN_CALL | (is_local ? co->wait.target.slot % TABLE_MAX : 0));
     bool counts = !(co->proc->flags & PROC_PLAIN) || (co->proc->role & ROLE_HELPER);
     if (counts && list_empty(&co->watched))
         activity_watch(vm, co);

@@ -5,8 +5,8 @@
 
 #define NS_PER_MS         UINT64_C(1000000)
 #define FIRST_CHECK_MS    1u
-#define SHORT_PAUSE_MS    500u  /* the longest pause of a process that has a deadline */
-#define SEARCHED_MESSAGES 1000u /* how far a sender looks for a call of its receiver */
+#define SHORT_PAUSE_MS    500u   /* the longest pause of a process that has a deadline */
+#define SEARCHED_MESSAGES 10000u /* how far a sender looks for a call that it must answer */
 
 static bool is_here(const struct vm *vm, const struct slot *s)
 {
@@ -74,24 +74,37 @@ static bool is_called_by(const struct nodes *nodes, const struct co *sender, str
     return (taken || queued) && if_unknown;
 }
 
-/* True if the receiver cannot continue before the sender does, so that a pause would only hold up both. */
-static bool waits_for_sender(const struct vm *vm, struct pid receiver, const struct co *sender)
+static bool has_queued_call(const struct proc *p)
+{
+    const struct msg *m = mailbox_peek(&p->mail);
+    for (uint32_t i = 0; m && m->kind != MSG_CALL && i < SEARCHED_MESSAGES; i++)
+        m = msg_next(m);
+    return m && m->kind == MSG_CALL;
+}
+
+/* True if the receiver may be unable to continue before the sender does, so that a pause would hold up both. */
+static bool waits_for_sender(const struct vm *vm, struct busy busy, const struct co *sender)
 {
     const struct rt *rt = vm->shared->rt;
-    if (pid_is_none(receiver))
-        return false;
-    if (!nodes_is_self(&rt->nodes, receiver.node))
-        return is_called_by(&rt->nodes, sender, receiver, false);
-
-    uint32_t own = sender->proc->pid.slot, awaited;
-    const struct slot *waiting =
-        table_follow_waits(&rt->table, table_slot(&rt->table, receiver.slot), own, &awaited);
-    if (receiver.slot == own || awaited == (own | AWAITED_IN_PAUSE))
+    if (busy.is_blocked && has_queued_call(sender->proc))
         return true;
+    if (pid_is_none(busy.receiver))
+        return false;
+    if (!nodes_is_self(&rt->nodes, busy.receiver.node))
+        return is_called_by(&rt->nodes, sender, busy.receiver, false);
+
+    uint32_t own = sender->proc->pid.slot;
+    const struct slot *waiting =
+        table_follow_waits(&rt->table, table_slot(&rt->table, busy.receiver.slot), own);
+    uint32_t awaited = waiting ? table_awaited(waiting) : 0;
+    if (busy.receiver.slot == own || awaited == (own | AWAITED_IN_PAUSE))
+        return true;
+    if (awaited != (own | AWAITED_IN_CALL))
+        return false;
 
     /* A caller's `awaited` stays set until that process runs again, which may be long after the reply. */
-    struct pid caller = {.node = table_node(waiting), .slot = waiting->index};
-    return awaited == own && is_called_by(&rt->nodes, sender, caller, true);
+    return is_called_by(&rt->nodes, sender, (struct pid){.node = table_node(waiting), .slot = waiting->index},
+                        true);
 }
 
 /* Like examine, but the length is also 0 if this particular sender should not pause. */
@@ -105,7 +118,7 @@ static struct busy examine_for(const struct vm *vm, const struct co *co, const s
     bool is_vacancy = pause->kind == PAUSE_LOCAL && pid_is_none(busy.receiver);
     bool delays_successor = is_vacancy && (co->phase == PHASE_INIT || pressure_has_deadline(co->proc));
 
-    if (spares_start || delays_successor || waits_for_sender(vm, busy.receiver, co))
+    if (spares_start || delays_successor || waits_for_sender(vm, busy, co))
         busy.length = 0;
     return busy;
 }
@@ -115,12 +128,14 @@ static struct busy examine_for(const struct vm *vm, const struct co *co, const s
 /* The sender checks on a timer, because a wakeup would cost every receiver a test for each message. */
 static void wait_for_check(struct vm *vm, struct co *co, struct pid receiver, uint64_t paused_ns)
 {
-    /* A pause for a local mailbox counts as progress, so that the sender's own senders do not take it for stuck.
-     * Other pauses do not, because table_follow_waits cannot follow them. A cycle through them ends as stuck. */
-    if (co->pause.kind == PAUSE_LOCAL && !pid_is_none(receiver)) {
+    const struct table *table = &vm->shared->rt->table;
+    const struct slot *slot = co->pause.kind == PAUSE_LOCAL ? table_slot(table, receiver.slot) : NULL;
+    table_set_awaited(co->proc->slot, AWAITED_IN_PAUSE | (slot ? slot->index : 0));
+
+    /* A pause counts as progress, so that the sender's own senders do not take it for stuck, but only if the
+     * chain of waits can be followed to its end. Any cycle that is not recognised thus ends as stuck. */
+    if (slot && table_follow_waits(table, slot, 0))
         table_count_progress(co->proc->slot);
-        table_set_awaited(co->proc->slot, receiver.slot | AWAITED_IN_PAUSE);
-    }
 
     uint64_t most_ns = SHORT_PAUSE_MS * NS_PER_MS;
     wait_pause(vm, FIRST_CHECK_MS * NS_PER_MS + (paused_ns < most_ns ? paused_ns : most_ns) / 8);

@@ -13,16 +13,37 @@ local M = {}
 ---@return string
 local function reporter_name(owner) return "dozor.loading " .. tostring(owner) end
 
---- Starts the reporter of the calling process's program. It exits with that process.
----@param has_read fun(): boolean whether the program has read from its input; must not wait
+--- The functions that each reporter of this worker asks, by its owner. A wrapper may start any number of programs,
+--- so each set is weak.
+---@type table<dozor.Pid, table<(fun(): boolean), true>>
+local checks_of = {}
+
+local REPORTER = {}
+
+function REPORTER.init(owner) return { owner = owner, monitor = process.monitor(owner) } end
+
+function REPORTER.handle_call(_, state)
+  for has_read in pairs(checks_of[state.owner]) do
+    if not has_read() then return { is_loading = true } end
+  end
+  return { is_loading = false }
+end
+
+function REPORTER.handle_info(_, state)
+  checks_of[state.owner] = nil
+  process.exit()
+end
+
+--- Lets the calling process's reporter ask about one more program. The reporter exits with that process.
+---@param has_read fun(): boolean whether the program has read from its input. It must not wait, and is
+--- asked only as long as something else refers to it
 function M.start_reporter(has_read)
   local owner = process.self()
-  local reporter = {
-    init = function() return { monitor = process.monitor(owner) } end,
-    handle_call = function() return { is_loading = not has_read() } end,
-    handle_info = function() process.exit() end,
-  }
-  spawn.hidden(reporter, {}, { name = reporter_name(owner) })
+  if not checks_of[owner] then
+    checks_of[owner] = setmetatable({}, { __mode = "k" })
+    spawn.hidden(REPORTER, { owner }, { name = reporter_name(owner) })
+  end
+  checks_of[owner][has_read] = true
 end
 
 --- Returns the reporters of `member`, and of the processes that it is linked to or monitors. Waits.

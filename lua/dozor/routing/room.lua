@@ -1,11 +1,11 @@
 --- room.lua - the memory of a worker's router: which messages it accepts, and when its senders pause.
 ---
---- The router may queue up to LIMIT for children that are unavailable. A reserve above that limit is only for
---- children that merely have to wake, so one child's backlog costs no other child a message.
----
 --- Senders pause while the *working* routes fill more than half of the room that the *stuck* routes have left.
---- A route is stuck once it has waited for `core.stuck_ms`, if its child has failed to start, or if no other
---- backlog has moved in that time either. A stuck route holds up no sender.
+--- A route is stuck once it has delivered nothing for `core.stuck_ms`, if its child has failed to start, or if
+--- no other backlog has moved in that time either. A stuck route holds up no sender.
+---
+--- Stuck routes may use the room up to LIMIT. A reserve above that limit is only for working routes, so one
+--- child's backlog costs no other child a message.
 ---
 --- A message that has come back from an exited process is always accepted, and takes no room from new messages.
 --- Its mailbox had room for it, so the mailboxes' limits bound those messages.
@@ -34,9 +34,11 @@ local BACKLOG_AGE_MS = 1000
 -- Starts that begin together take each step together, so the first of many ends late. This allows for that.
 local MS_PER_START = 0.3
 
---- The fields of a route that this module owns. They are nil while the route takes no room.
+--- The fields of a route that this module owns. They are nil or 0 while the route takes no room.
 ---@class dozor.routing.Occupant
 ---@field size? number of its messages, and of the route itself while it is being resolved
+---@field returned_size? number the part of `size` that has come back
+---@field moved_at? number when it last delivered a message, if the queues were more than half full then
 ---@field since? number the time of `core.now` at which the route began to take room
 ---@field is_stuck? true
 
@@ -54,7 +56,10 @@ local function resize(route, change)
 
   route.size, route.since = (route.size or 0) + change, route.since or core.now()
   if route.size == 0 then
-    route.size, route.since, route.is_stuck = nil, nil, nil
+    route.size, route.since = nil, nil
+    if route.is_stuck or route.moved_at then
+      route.is_stuck, route.moved_at = nil, nil
+    end
   end
 end
 
@@ -67,6 +72,7 @@ function M.count_message(route, message, sign)
   resize(route, change)
   if message.pid then
     returned = returned + change
+    route.returned_size = (route.returned_size or 0) + change
   else
     length = length + sign
   end
@@ -89,23 +95,26 @@ end
 ---@param route dozor.routing.Occupant
 function M.note_delivery(route)
   M.set_stuck(route, nil)
-  if backlogs and core.now() - route.since >= BACKLOG_AGE_MS then moved_count = moved_count + 1 end
+  if not backlogs then return end
+
+  route.moved_at = core.now()
+  if route.moved_at - route.since >= BACKLOG_AGE_MS then moved_count = moved_count + 1 end
 end
 
---- True if messages are using the reserve, which an unavailable child must then give back.
+--- True if messages are using the reserve, which a stuck route must then give back.
 ---@return boolean
 function M.is_over_limit() return total - returned > LIMIT end
 
 --- True if a new message may be queued.
 ---@param route? dozor.routing.Occupant
----@param is_unavailable? boolean the route's child has failed to start, or cannot run at the moment
 ---@return boolean
-function M.admits(route, is_unavailable)
+function M.admits(route)
   if total - returned < LIMIT then return true end
-  if is_unavailable or route and route.is_stuck then return false end
+  if route and route.is_stuck then return false end
 
   -- A sender that cannot pause must not fill the reserve for one address.
-  return total - returned < LIMIT + RESERVE and (route and route.size or 0) < RESERVE * 7 / 8
+  local own_size = route and (route.size or 0) - (route.returned_size or 0) or 0
+  return total - returned < LIMIT + RESERVE and own_size < RESERVE * 7 / 8
 end
 
 --- Returns how much of their room the working routes fill, from 0 to about 1.
@@ -140,12 +149,11 @@ end
 
 --- True if a working route has become stuck.
 ---@param route dozor.routing.Occupant
----@param is_unavailable boolean as in `admits`
+---@param is_unavailable boolean the route's child has failed to start, or cannot run at the moment
 ---@return boolean
 function M.has_become_stuck(route, is_unavailable)
-  if not (backlogs and route.size) or route.is_stuck or core.now() - route.since < core.stuck_ms then
-    return false
-  end
+  if not (backlogs and route.size) or route.is_stuck then return false end
+  if core.now() - (route.moved_at or route.since) < core.stuck_ms then return false end
   return is_unavailable or progress.is_stuck(backlogs, moved_count, allowance_ms)
 end
 

@@ -11,9 +11,9 @@ local M = {}
 
 local MAX_SETS = 512 -- every set of 9 hosts, or every pair among 31
 
--- A client chooses the value that conflicts with a request id, so the cost of one search has a limit. A
--- value of up to 128 KiB gets all the sets, and one of 1 MiB gets 64.
-local MAX_SEARCH_BYTES = 64 * 1024 * 1024
+-- The cost of one search has a limit. A state of up to 128 KiB gets all the sets, and one of 1 MiB gets 64.
+-- A client chooses a message that conflicts with a request id, and can repeat it, so that gets less.
+local STATE_SEARCH_BYTES, MESSAGE_SEARCH_BYTES = 64 * 1024 * 1024, 2 * 1024 * 1024
 local BYTES_PER_VALUE = 4
 
 --- Adds the hosts of a value's pids and refs to the set `hosts`. Returns about the value's packed size.
@@ -65,18 +65,20 @@ end
 --- Whether an earlier version may have saved this digest for the value.
 ---@param digest? integer
 ---@param value any
----@param digest_of? fun(known_hosts: dozor.core.KnownHosts): integer by default the value's `core.digest`
+---@param digest_of? fun(known_hosts: dozor.core.KnownHosts): integer for a state or a workflow's step; the default
+--- is the `core.digest` of a message
 ---@return boolean
 function M.matches(digest, value, digest_of)
   local hosts = {}
   local bytes = add_hosts(value, hosts)
   if not digest or not next(hosts) then return false end
+  local search_bytes = digest_of and STATE_SEARCH_BYTES or MESSAGE_SEARCH_BYTES
   digest_of = digest_of or function(known_hosts) return core.digest(value, false, known_hosts) end
 
   -- During a rolling update, the older node usually knew the same hosts as this one.
   if digest_of(true) == digest then return true end
 
-  local limit = math.min(MAX_SETS, MAX_SEARCH_BYTES / bytes)
+  local limit = math.min(MAX_SETS, search_bytes / bytes)
   for _, known_hosts in ipairs(smallest_sets(util.sorted_keys(hosts), limit)) do
     if digest_of(known_hosts) == digest then return true end
   end

@@ -85,10 +85,12 @@ end
 ---@param hash integer
 ---@return boolean
 function M.has_old_hash(command, hash)
-  if not command.list then return old_digests.matches(hash, { command.address, command.message }) end
-
-  local function hash_with(known_hosts) return digest_of(command.list, command.supervisor, known_hosts) end
-  return old_digests.matches(hash, command.list, hash_with)
+  local value = command.list or { command.address, command.message }
+  local function hash_with(known_hosts)
+    if command.list then return digest_of(value, command.supervisor, known_hosts) end
+    return core.digest(value, false, known_hosts)
+  end
+  return old_digests.matches(hash, value, hash_with)
 end
 
 --- A negative time counts as 0, because it is usually the time until a deadline that has passed.

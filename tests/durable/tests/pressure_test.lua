@@ -120,6 +120,37 @@ test("a receiver on another node that calls its sender about each message is not
   end
 end)
 
+for _, path in ipairs { "a pool", "a third node" } do
+  test(("a receiver that calls its sender through %s is held up only a few times"):format(path), function()
+    local count, began = LIMIT * 0.9, dozor.now()
+    local scanner = dozor.spawn("consumer", { { next = "indexer" } })
+    local relay = { behavior = "consumer", args = { { asks_for_calls = scanner } } }
+    local via = path == "a pool" and dozor.spawn("pool", { { behavior = relay.behavior, args = relay.args, size = 2 } })
+      or dozor.spawn(relay.behavior, relay.args, { node = test.start_node() })
+    local indexer = consumer({ wait_ms = 4500, waits = 1, asks_each = via }, nil, "indexer")
+    flood(scanner, count)
+    test.eventually(function() return count_of(indexer) == count end)
+    assert(dozor.now() - began < 30000, dozor.now() - began)
+  end)
+end
+
+for _, shape in ipairs { "two nodes", "twenty local processes" } do
+  test(("a cycle of nearly full mailboxes over %s keeps moving"):format(shape), function()
+    local size, count, ring = shape == "two nodes" and 2 or 20, 1700, {}
+    local nodes = size == 2 and { test.start_node(), test.start_node() } or {}
+    local function name_of(i) return { name = "ring" .. i % size, node = nodes[i % size + 1] or dozor.node() } end
+    for i = 1, size do
+      local options = { gate = dozor.spawn("consumer", { { call_ms = 6000 } }), next = name_of(i + 1), most = count, per_ms = 1 }
+      ring[i] = dozor.spawn("consumer", { options }, { node = name_of(i).node, name = name_of(i).name, mailbox_limit = 2200 })
+    end
+
+    local began = dozor.now()
+    in_parallel(size, function(i) flood(ring[i], count) end)
+    for _, pid in ipairs(ring) do assert(count_of(pid) >= count) end
+    assert(dozor.now() - began < 60000, dozor.now() - began)
+  end)
+end
+
 test("a stage whose receiver on another node is slow is not taken for stuck", function()
   local last = consumer({ wait_ms = 5000, waits = 40 }, test.start_node())
   local middle = consumer { next = last, copies = 10 }
@@ -273,5 +304,26 @@ test("many unavailable children leave room for those that only have to wake", fu
     flood(dozor.address("late", tostring(id)), 1)
   end
   for id = 1, 100 do test.equal(count_of(dozor.address("late", tostring(id))), 1) end
+  check_router()
+end)
+
+test("a child that crashes or fails to start once loses nothing beside the full backlog of an unavailable one", function()
+  start_dead_and_late()
+  flood(dozor.address("dead", "c"), 70, FILE:rep(4))
+
+  local tally = dozor.spawn "consumer"
+  local child = { behavior = "consumer", args = { { asks = "registry", start_ms = 200, wait_ms = 50, next = tally } } }
+  dozor.supervisor.start_shared { name = "shaky", child_template = child }
+  local address = dozor.address("shaky", "c")
+  dozor.spawn(function()
+    dozor.sleep(250) -- the first start has failed
+    dozor.spawn("consumer", {}, { name = "registry" })
+    test.eventually(function() return count_of(tally) >= 10 end)
+    dozor.kill(dozor.whereis(address))
+  end)
+
+  flood(address, 100, FILE:rep(4))
+  count_of(address)
+  test.eventually(function() return count_of(tally) == 100 end)
   check_router()
 end)

@@ -1,6 +1,6 @@
 --- consumer.lua - counts casts, and takes 1 ms for every `per_ms` of them. It passes each on to `next`, until it has had `most`.
 --- Its start takes `start_ms`, and calls `asks`. It takes `wait_ms` more for each of its first `waits` casts, and `call_ms` for a call.
---- It passes on `copies` of each cast, and calls `asks_each` about each.
+--- It passes on `copies` of each cast, and calls `asks_each` about each. It calls `asks_for_calls` about each call.
 
 local dozor = require "dozor"
 
@@ -26,6 +26,7 @@ end
 
 function M.handle_call(_, state)
   if state.options.call_ms then dozor.sleep(state.options.call_ms) end
+  if state.options.asks_for_calls then dozor.call(state.options.asks_for_calls, "count") end
   return state.count
 end
 

@@ -78,7 +78,7 @@ static void a_mailbox_is_busy_if_it_is_long_and_more_than_half_full(void **state
     assert_int_equal(examine(s).length, 0);
 }
 
-static void a_slow_receiver_is_not_busy_at_half_until_it_keeps_up_again(void **state)
+static void a_slow_receiver_is_not_busy_at_half_until_it_has_caught_up(void **state)
 {
     struct fixture *s = *state;
     set_length(s, HALF_FULL);
@@ -90,8 +90,8 @@ static void a_slow_receiver_is_not_busy_at_half_until_it_keeps_up_again(void **s
         assert_true(i < 8 || length == 0);
     }
 
-    for (int i = 0; i < 20; i++)
-        (void)take_after(s, 1);
+    for (uint32_t i = 0; i < MAILBOX_LONG_MESSAGES; i++)
+        assert_true(take_after(s, 1) == 0 || i > MAILBOX_LONG_MESSAGES - 20);
     assert_int_equal(examine(s).length, HALF_FULL);
 }
 
@@ -116,6 +116,35 @@ static void a_stuck_receiver_is_not_busy_until_it_takes_a_message(void **state)
 
     assert_int_equal(take_after(s, 1), 0);
     assert_int_equal(examine(s).length, NEARLY_FULL);
+}
+
+static void a_receiver_that_waits_long_in_a_call_is_blocked_until_it_has_caught_up(void **state)
+{
+    struct fixture *s = *state;
+    set_length(s, NEARLY_FULL);
+    table_set_awaited(s->a->proc.slot, AWAITED_IN_CALL);
+    assert_false(examine(s).is_blocked);
+
+    (void)take_after(s, BUSY_SLOW_MS);
+    table_set_awaited(s->a->proc.slot, 0);
+    for (uint32_t i = 1; i < MAILBOX_LONG_MESSAGES; i++) {
+        assert_true(examine(s).is_blocked);
+        (void)take_after(s, 1);
+    }
+    assert_false(examine(s).is_blocked);
+}
+
+static void a_slow_receiver_with_a_low_limit_is_not_busy_even_with_large_messages(void **state)
+{
+    struct fixture *s = *state;
+    struct slot *slot = s->a->proc.slot;
+    table_set_limits(slot, MAILBOX_LONG_MESSAGES, 0);
+    assert_true(table_reserve_room(slot, s->a->proc.pid.gen, MAILBOX_MAX_BYTES - 1));
+    assert_true(examine(s).is_nearly_full);
+
+    stepped_pass_ms(&s->runtime, BUSY_SLOW_MS);
+    assert_int_equal(examine(s).length, 0);
+    table_give_back(slot, MAILBOX_MAX_BYTES - 1);
 }
 
 static void cast_by_name(struct fixture *s, uint32_t count, uint8_t flags, uint32_t *name_id)
@@ -168,9 +197,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(a_mailbox_is_busy_if_it_is_long_and_more_than_half_full),
-        TEST(a_slow_receiver_is_not_busy_at_half_until_it_keeps_up_again),
+        TEST(a_slow_receiver_is_not_busy_at_half_until_it_has_caught_up),
         TEST(a_nearly_full_mailbox_stays_busy_at_any_rate_that_is_not_stuck),
         TEST(a_stuck_receiver_is_not_busy_until_it_takes_a_message),
+        TEST(a_receiver_that_waits_long_in_a_call_is_blocked_until_it_has_caught_up),
+        TEST(a_slow_receiver_with_a_low_limit_is_not_busy_even_with_large_messages),
         TEST(a_name_stays_busy_from_its_vacancy_to_its_next_owner),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,4 @@
-/* busy_mailboxes.h - back-pressure between nodes. A node announces a busy mailbox (proc/busy.h) to each node
+/* busy_mailboxes.h - back-pressure between nodes. A node announces a busy mailbox (cluster/busy.h) to each node
  * that sends to it, and that node's senders then pause (vm/process/pressure.h). The link keeps running, so
  * other processes are not delayed.
  * Owns:    the announcements that this node has made, those that it has received, rt.busy_remote_count,
@@ -9,8 +9,8 @@
 #define CLUSTER_BUSY_MAILBOXES_H
 
 #include "base/hash.h"
+#include "cluster/busy.h"
 #include "cluster/routes.h"
-#include "proc/busy.h"
 
 struct busy_mailboxes {
     struct rt *rt;

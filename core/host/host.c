@@ -15,7 +15,7 @@
 #include "cluster/cluster.h"
 #include "host/events.h"
 #include "host/service.h"
-#include "proc/busy.h"
+#include "cluster/busy.h"
 #include "proc/send.h"
 #include "proc/tracer.h"
 #include "serve/connection.h"

@@ -30,7 +30,7 @@ enum rank {
     RANK_ESSENTIAL, /* ignores kills, stops and links. If it fails, the host stops instead of restarting it */
 };
 
-/* What senders have seen of a receiver's progress (busy.c). It is small enough for one atomic access. */
+/* What senders have seen of a receiver's progress (cluster/busy.c). It is small enough for one atomic access. */
 struct pace {
     uint64_t is_known : 1;
     uint64_t taken : 16;     /* the low bits of slot.taken */
@@ -56,11 +56,11 @@ struct slot {
     _Atomic uint8_t rank;     /* enum rank */
     _Atomic uint8_t killed;   /* a KILL has been posted to the process's thread */
     _Atomic uint8_t ending;   /* the process is certain to exit, or has been sent a KILL */
-    /* This field and the next three are hints for back-pressure (busy.h). `taken` measures progress: it grows
+    /* This field and the next three are hints for back-pressure (cluster/busy.h). `taken` measures progress: it grows
      * when the process dequeues a message, and when the process itself pauses as a sender. */
     _Atomic uint32_t taken;
     _Atomic struct pace pace;
-    _Atomic uint32_t verdict; /* the lasting verdict on that progress (busy.c) */
+    _Atomic uint32_t verdict; /* the lasting verdict on that progress (cluster/busy.c) */
     /* 0, or AWAITED_IN_CALL or AWAITED_IN_PAUSE. If the process that this one has called or is pausing for is on
      * this host, its slot index is added. */
     _Atomic uint32_t awaited;

@@ -26,6 +26,6 @@ dz_layer(vm
     lib/record.c lib/schema.c lib/sim.c lib/snapshot.c lib/supervisor.c lib/tap.c lib/uv.c
     eval.c open.c vm.c
     ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
-  USES dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL rt) # before glibc 2.34, the timers are in librt
+  USES dz_cluster dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL rt) # before glibc 2.34, the timers are in librt
 # Lua's errors unwind through this layer, and must run the cleanup that leaves the core's section.
 target_compile_options(dz_vm PRIVATE -fexceptions)

@@ -13,8 +13,8 @@ local M = {}
 ---@return string
 local function reporter_name(owner) return "dozor.loading " .. tostring(owner) end
 
---- The functions that each reporter of this worker asks, by its owner. A wrapper may start any number of programs,
---- so each set is weak.
+--- The functions that each reporter of this worker asks, by its owner. A wrapper may start any number of
+--- programs, so each set is weak.
 ---@type table<dozor.Pid, table<(fun(): boolean), true>>
 local checks_of = {}
 

@@ -65,8 +65,8 @@ end
 --- Whether an earlier version may have saved this digest for the value.
 ---@param digest? integer
 ---@param value any
----@param digest_of? fun(known_hosts: dozor.core.KnownHosts): integer for a state or a workflow's step; the default
---- is the `core.digest` of a message
+---@param digest_of? fun(known_hosts: dozor.core.KnownHosts): integer for a state or a workflow's step;
+--- the default is the `core.digest` of a message
 ---@return boolean
 function M.matches(digest, value, digest_of)
   local hosts = {}

@@ -1,7 +1,6 @@
 --- turn_sender.lua - sends a batch of a job in each call, or a whole job in `init` or for a call with a `method`, such as
 --- an HTTP request. It replies to "ping".
 
-local dozor = require "dozor"
 local flood = require "flood"
 
 local M = {}

@@ -7,7 +7,7 @@ function(dz_cluster_test)
   endforeach()
 endfunction()
 
-dz_cluster_test(busy_mailboxes registrations cluster exchange globals mesh placement remote_start router sessions start_server view)
+dz_cluster_test(busy busy_mailboxes registrations cluster exchange globals mesh placement remote_start router sessions start_server view)
 target_compile_definitions(test_cluster_mesh PRIVATE MEM_HOSTS=50 WORLD_HOSTS=50)
 dz_cluster_test(recorded_frames)
 target_link_libraries(test_cluster_recorded_frames PRIVATE dz_supervisor)

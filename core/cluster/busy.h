@@ -16,9 +16,9 @@
  * cycle of pauses ends when its processes are stuck. These verdicts last until the receiver has taken the messages
  * that were waiting, or the cycle would cost the same time again for every few messages.
  *
- * lua/dozor/runtime/progress.lua applies the same times to the queues that Lua code keeps. */
-#ifndef PROC_BUSY_H
-#define PROC_BUSY_H
+ * lua/dozor/routing/progress.lua applies the same times to the queues that Lua code keeps. */
+#ifndef CLUSTER_BUSY_H
+#define CLUSTER_BUSY_H
 
 #include "proc/rt.h"
 

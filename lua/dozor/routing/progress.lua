@@ -1,17 +1,17 @@
 --- progress.lua - decides whether to keep waiting for the reader of a queue. The time limits are those for a
---- mailbox, which core/proc/busy.h explains.
+--- mailbox, which core/cluster/busy.h explains.
 
 local core = require "dozor.core"
 
 local M = {}
 
 --- What is known about one reader. Begin with an empty table.
----@class dozor.runtime.Progress
+---@class dozor.routing.Progress
 ---@field position? number
 ---@field moved_at? number the time of `core.now` at which `position` was first seen
 
 --- Notes the reader's position, and returns for how many milliseconds that position has not changed.
----@param progress dozor.runtime.Progress
+---@param progress dozor.routing.Progress
 ---@param position number any count that changes when the reader takes something
 ---@return number
 local function idle_ms(progress, position)
@@ -23,7 +23,7 @@ end
 
 --- Notes the reader's position. Returns true if the reader has taken nothing for `core.stuck_ms`, plus any
 --- `allowance_ms`.
----@param progress dozor.runtime.Progress
+---@param progress dozor.routing.Progress
 ---@param position number
 ---@param allowance_ms? number
 ---@return boolean
@@ -32,7 +32,7 @@ function M.is_stuck(progress, position, allowance_ms)
 end
 
 --- Like `is_stuck`, with `core.slow_ms`. A writer waits for a slow reader only if the queue is nearly full.
----@param progress dozor.runtime.Progress
+---@param progress dozor.routing.Progress
 ---@param position number
 ---@return boolean
 function M.is_slow(progress, position) return idle_ms(progress, position) >= core.slow_ms end

@@ -1,8 +1,8 @@
 /* test_busy.c - when senders pause for a mailbox or a vacant name. */
-#include "proc/busy.h"
+#include "cluster/busy.h"
 
 #include "proc/vacancy.h"
-#include "stepped_runtime.h"
+#include "../proc/stepped_runtime.h"
 
 #define LIMIT       4000u
 #define HALF_FULL   (LIMIT / 2 + 1)

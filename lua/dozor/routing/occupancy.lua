@@ -1,17 +1,17 @@
---- room.lua - the memory of a worker's router: which messages it accepts, and when its senders pause.
+--- occupancy.lua - how full a worker's router is: which messages it accepts, and when its senders pause.
 ---
---- Senders pause while the *working* routes fill more than half of the room that the *stuck* routes have left.
---- A route is stuck once it has delivered nothing for `core.stuck_ms`, if its child has failed to start, or if
---- no other backlog has moved in that time either. A stuck route holds up no sender.
+--- Senders pause while the *working* routes fill more than half of the room that the *stuck* routes have
+--- left. A route is stuck once it has delivered nothing for `core.stuck_ms`, if its child has failed to
+--- start, or if no other backlog has moved in that time either. A stuck route holds up no sender.
 ---
 --- Stuck routes may use the room up to LIMIT. A reserve above that limit is only for working routes, so one
 --- child's backlog costs no other child a message.
 ---
---- A message that has come back from an exited process is always accepted, and takes no room from new messages.
---- Its mailbox had room for it, so the mailboxes' limits bound those messages.
+--- A message that has come back from an exited process is always accepted, and takes no room from new
+--- messages. Its mailbox had room for it, so the mailboxes' limits bound those messages.
 
 local core = require "dozor.core"
-local progress = require "dozor.runtime.progress"
+local progress = require "dozor.routing.progress"
 
 local M = {}
 
@@ -24,8 +24,8 @@ local RESERVE = LIMIT / 4
 --- The most routes that may be resolved at once.
 M.MAX_RESOLVING = 100000
 
--- All sizes are in bytes. A short message and a route that is being resolved count with these sizes, so that one
--- total enforces the limits on their numbers too.
+-- All sizes are in bytes. A short message and a route that is being resolved count with these sizes, so that
+-- one total enforces the limits on their numbers too.
 local SMALLEST_MESSAGE = math.max(math.floor(LIMIT / MAX_MESSAGES), 256)
 local RESOLVING_SIZE = math.floor((LIMIT + RESERVE) / M.MAX_RESOLVING)
 
@@ -45,7 +45,7 @@ local MS_PER_START = 0.3
 local total, stuck, returned = 0, 0, 0 -- the last two are parts of the first, and may overlap
 local length = 0 -- the queued messages, without those that have come back
 local moved_count = 0 -- the messages that have left a backlog
-local backlogs ---@type dozor.runtime.Progress? while the working routes fill more than half of their room
+local backlogs ---@type dozor.routing.Progress? while the working routes fill more than half of their room
 local allowance_ms = 0 -- for the starts that were under way when `backlogs` was created
 
 ---@param route dozor.routing.Occupant
@@ -127,8 +127,8 @@ end
 --- Tells the core whether senders must pause. Returns true if the working routes fill more than half of their
 --- room. The router must then call this function regularly, and look for routes that have become stuck.
 ---
---- A pausing sender adds a message whenever `length` has fallen. If it also replaced the messages that have come
---- back, each crash of a receiver would leave the queues fuller by a whole mailbox.
+--- A pausing sender adds a message whenever `length` has fallen. If it also replaced the messages that have
+--- come back, each crash of a receiver would leave the queues fuller by a whole mailbox.
 ---@param resolving integer the routes that are being resolved
 ---@return boolean
 function M.report(resolving)

@@ -1,4 +1,4 @@
-#include "proc/busy.h"
+#include "cluster/busy.h"
 
 #define SLOW_MESSAGE_MS 500u
 #define TICK_MS         16u /* the unit of pace.slow_ticks */

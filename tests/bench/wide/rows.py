@@ -5,7 +5,7 @@
     input: records              a kind of inputs.py
     batch: 64                   the operations in each call of the row's function; a number, or `size`
     like: entity-write          takes the headers and sections that it lacks from that file
-    extra: yes                  is not one of the core rows, which are fixed so that their mean stays comparable
+    floor: yes                  the rival gives fewer guarantees than dozor, so its cost is only a lower bound
     postgres: yes               each side gets a new server, at $POSTGRES, whose CPU time counts
     certificate: yes            ../cert and ../key exist
     upstream: yes               $UPSTREAM is an HTTP server with the inputs

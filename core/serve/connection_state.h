@@ -57,6 +57,13 @@ struct unanswered {
     struct buf older; /* a size_t for each of the others, oldest first; only pipelining allocates it */
 };
 
+/* The body of a reply that has not been written yet; see connection_attach_file. */
+struct attached_file {
+    int fd; /* -1 if there is none */
+    uint64_t at;
+    uint64_t ref; /* of the call */
+};
+
 struct connection {
     struct proc proc;
     uv_tcp_t tcp;
@@ -71,6 +78,7 @@ struct connection {
     struct buf in;  /* an incomplete message, or messages that exceed max_pending */
     struct buf out; /* output to send at the end of the turn */
     struct sendq sendq;
+    struct attached_file attached;
     uv_write_t *sending;   /* NULL unless libuv is writing the pinned parts of `sendq` */
     size_t unread;         /* bytes that the client had not read at the last check */
     struct pushes *pushes; /* NULL until a cast or call has to wait */
@@ -116,6 +124,11 @@ static inline bool owes_nothing(const struct connection *c)
 static inline bool has_pending_calls(const struct connection *c)
 {
     return c->call_count != c->reply_count;
+}
+
+static inline bool has_file_for(const struct connection *c, uint64_t ref)
+{
+    return c->attached.fd >= 0 && c->attached.ref == ref;
 }
 
 static inline bool has_partial_record(const struct connection *c)

@@ -1,12 +1,32 @@
 #include "serve/output.h"
 
+#include <sys/sendfile.h>
+#include <unistd.h>
 #include "base/alloc.h"
 #include "base/err.h"
 #include "proc/send.h"
 #include "serve/connection_log.h"
 #include "serve/timeouts.h"
 
+/* The most that a turn sends of a file, which bounds the time that the worker may wait for the disk. */
+static constexpr size_t FILE_TURN_BYTES = 1u << 20;
+/* The sizes in which a file is read into the queue. On a plain socket, a piece only waits for room. */
+static constexpr size_t PLAIN_PIECE_BYTES = 4096;
+static constexpr size_t TLS_PIECE_BYTES = 131072;
+
 static_assert(sizeof(uv_buf_t) == sizeof(struct iovec), "libuv documents that the two types can be cast");
+
+/* Restarts the timeouts when no write is in progress any more. */
+static void note_sent(struct connection *c)
+{
+    c->active_ns = read_clock(c);
+    if (!is_draining(c))
+        return;
+
+    if (c->phase == PHASE_OPEN)
+        c->may_send_more = true; /* the client takes the connection to be kept alive */
+    timeouts_arm(c);             /* the timer was set for the write's timeout, and GRACE_MS is shorter */
+}
 
 static void on_sent(uv_write_t *request, int status)
 {
@@ -26,12 +46,7 @@ static void on_sent(uv_write_t *request, int status)
 
     sendq_release_pinned(&c->sendq);
     c->sending = NULL;
-    c->active_ns = read_clock(c);
-
-    if (is_draining(c) && c->phase == PHASE_OPEN)
-        c->may_send_more = true; /* the client takes the connection to be kept alive */
-    if (is_draining(c))
-        timeouts_arm(c); /* the timer was set for the write's timeout, and GRACE_MS is shorter */
+    note_sent(c);
     if (status)
         enter_phase(c, PHASE_CUT);
     wake(c);
@@ -52,12 +67,12 @@ static size_t send_now(struct connection *c, const uv_buf_t *buffers, size_t cou
     return sent > 0 ? (size_t)sent : 0;
 }
 
-/* Returns a new array of the queue's waiting parts. Closes the connection if there is no memory for it. */
-static uv_buf_t *list_waiting(struct connection *c)
+/* Returns a new array of the parts that can be written. Closes the connection if there is no memory for it. */
+static uv_buf_t *list_waiting(struct connection *c, size_t *count)
 {
     void *buffers = mem_zalloc(c->sendq.waiting_count, sizeof(uv_buf_t));
     if (buffers)
-        sendq_list_waiting(&c->sendq, buffers);
+        *count = sendq_list_waiting(&c->sendq, buffers);
     else
         enter_phase(c, PHASE_CUT);
     return buffers;
@@ -65,10 +80,81 @@ static uv_buf_t *list_waiting(struct connection *c)
 
 static void send_waiting_now(struct connection *c)
 {
-    uv_buf_t *buffers = list_waiting(c);
-    if (buffers)
-        sendq_consume(&c->sendq, send_now(c, buffers, c->sendq.waiting_count));
+    size_t count = 0;
+    uv_buf_t *buffers = list_waiting(c, &count);
+    if (count > 0)
+        sendq_consume(&c->sendq, send_now(c, buffers, count));
     mem_free(buffers);
+}
+
+static size_t file_bytes(const struct sendq_file *file, size_t most)
+{
+    return file->end - file->at < most ? (size_t)(file->end - file->at) : most;
+}
+
+/* A disk may hang, so a file is read outside the core's section, where the watchdog can replace the worker. The
+ * thread then never returns from section_enter. */
+static struct section *leave_section(const struct connection *c)
+{
+    struct section *section = &worker_of_thread(thread_of(c))->section;
+    section_leave(section, false);
+    return section;
+}
+
+/* Lets a plain socket take what it accepts now. A failure needs no handling: read_piece and the write of its
+ * piece then either do the work, or fail too. */
+static void send_file_now(struct connection *c, const struct sendq_file *file)
+{
+    int socket;
+    off_t at = (off_t)file->at;
+    if (c->tls || uv_fileno((uv_handle_t *)&c->tcp, &socket))
+        return;
+
+    int fd = file->fd;
+    size_t wanted = file_bytes(file, FILE_TURN_BYTES - PLAIN_PIECE_BYTES);
+    struct section *section = leave_section(c);
+    ssize_t sent = sendfile(socket, fd, &at, wanted);
+    (void)section_enter(section);
+
+    if (sent > 0)
+        sendq_consume_file(&c->sendq, (size_t)sent);
+    if (!c->sendq.file)
+        note_sent(c);
+}
+
+/* Reads the next piece of the file into the queue. It is written like any other output, so the timeout, the
+ * limits and TLS apply, and the end of that write resumes the file. If the file has shrunk, the connection is
+ * closed, and the client sees an incomplete response. */
+static void read_piece(struct connection *c, const struct sendq_file *file)
+{
+    struct buf piece = {};
+    size_t wanted = file_bytes(file, c->tls ? TLS_PIECE_BYTES : PLAIN_PIECE_BYTES);
+    int fd = file->fd, err = buf_reserve(&piece, wanted);
+    off_t at = (off_t)file->at;
+
+    struct section *section = leave_section(c);
+    ssize_t len = err ? -1 : pread(fd, piece.data, wanted, at);
+    (void)section_enter(section);
+
+    piece.len = len > 0 ? (size_t)len : 0;
+    if (len <= 0 || sendq_add_piece(&c->sendq, &piece))
+        enter_phase(c, PHASE_CUT);
+    buf_fini(&piece);
+}
+
+/* Sends more of the file, if all output before it has been sent. Returns true if the queue has grown. */
+static bool continue_file(struct connection *c)
+{
+    const struct sendq_file *file = sendq_next_file(&c->sendq);
+    if (!file || c->phase == PHASE_CUT)
+        return false;
+
+    send_file_now(c, file);
+    if (!c->sendq.file)
+        return false;
+
+    read_piece(c, file);
+    return true;
 }
 
 /* Begins an asynchronous write, which copies the array, but not the bytes. Returns false if that fails. */
@@ -96,23 +182,26 @@ static bool send_later(struct connection *c, const uv_buf_t *buffers, size_t cou
 
 static void send_waiting_later(struct connection *c)
 {
-    uv_buf_t *buffers = list_waiting(c);
-    if (buffers && send_later(c, buffers, c->sendq.waiting_count))
+    size_t count = 0;
+    uv_buf_t *buffers = list_waiting(c, &count);
+    if (count > 0 && send_later(c, buffers, count))
         sendq_pin(&c->sendq);
     mem_free(buffers);
 }
 
 void output_drop_waiting(struct connection *c)
 {
-    sendq_consume(&c->sendq, c->sendq.waiting_bytes);
+    sendq_drop_waiting(&c->sendq);
 }
 
 /* Starts to write the queue, unless a write is in progress. The server's total is checked only if the queue
  * has grown, and only for the output that the socket does not accept now. */
 static void send_waiting(struct connection *c, bool has_grown)
 {
-    if (!c->sending)
+    if (!c->sending) {
         send_waiting_now(c);
+        has_grown |= continue_file(c);
+    }
 
     if (has_grown && c->phase != PHASE_CUT && sendq_exceeds_share(&c->sendq)) {
         connection_log_limit(c, TOPIC_UNSENT_TOTAL,
@@ -181,6 +270,26 @@ void output_add_tail(struct connection *c, struct msg **take, const struct writt
         enter_phase(c, PHASE_CUT);
 }
 
+void output_add_file(struct connection *c, uint64_t ref, uint64_t len)
+{
+    if (!has_file_for(c, ref) || sendq_add(&c->sendq, &c->out, 0)) {
+        enter_phase(c, PHASE_CUT);
+        return;
+    }
+
+    struct sendq_file file = {.fd = c->attached.fd, .at = c->attached.at, .end = c->attached.at + len};
+    c->attached.fd = -1;
+    if (sendq_add_file(&c->sendq, file))
+        enter_phase(c, PHASE_CUT);
+}
+
+void output_close_attached(struct connection *c)
+{
+    if (c->attached.fd >= 0)
+        close(c->attached.fd);
+    c->attached.fd = -1;
+}
+
 void output_send_tls_messages(struct connection *c)
 {
     tls_socket_note_turn(c->tls);
@@ -221,7 +330,9 @@ void output_check(struct connection *c, int err)
         output_send(c);
     if (has_too_much_output(c)) {
         connection_log_limit(c, TOPIC_UNSENT, "the connection's unsent output exceeds max_unsent_bytes");
-        enter_phase(c, PHASE_CUT);
+        /* Pipelined responses pile up behind a file, however fast the client reads. The queued ones are still
+         * sent, so that a client that repeats its unanswered requests makes progress. */
+        enter_phase(c, c->sendq.file ? PHASE_CLOSING : PHASE_CUT);
     }
 
     if (!err)

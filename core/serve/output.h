@@ -14,6 +14,11 @@ void output_send(struct connection *c);
 /* Writes `out`, and then the tail of a reply. Queues what the socket does not accept at once, for the next
  * output_send. May take the reply. */
 void output_add_tail(struct connection *c, struct msg **take, const struct written *written);
+/* Queues `out`, and then `len` bytes of the file that is attached to the call `ref`, for the next output_send.
+ * Closes the connection if there is no such file. */
+void output_add_file(struct connection *c, uint64_t ref, uint64_t len);
+/* Closes the attached file, if there is one. */
+void output_close_attached(struct connection *c);
 /* Sends the messages of TLS itself, once all other output has been sent. There is no close_notify after a
  * failure, so that the client can tell that the output may be incomplete. */
 void output_send_tls_messages(struct connection *c);

@@ -147,6 +147,7 @@ static void begin_streaming(struct connection *c)
 static void write_reply(struct connection *c, struct msg *m)
 {
     struct thread *t = thread_of(c);
+    uint64_t ref = m->ref;
     c->reply_count++;
     pop_unanswered(&c->unanswered);
     c->active_ns = read_clock(c);
@@ -172,9 +173,13 @@ static void write_reply(struct connection *c, struct msg *m)
             begin_streaming(c);
         if (written.tail)
             output_add_tail(c, &m, &written);
+        if (written.file_len)
+            output_add_file(c, ref, written.file_len);
         output_after_writing(c, err, &written);
     }
 
+    if (has_file_for(c, ref)) /* the reply has not used the file, for example because it is an error */
+        output_close_attached(c);
     if (c->pushes)
         pushes_flush_early(c);
     thread_free_message(t, m);

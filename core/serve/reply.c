@@ -6,7 +6,9 @@
 #define MAX_FIELDS 8u /* a table with more fields is plain data, and is not searched for the tag */
 
 static const char *const kinds[] = {
-    [REPLY_RESPONSE] = "response", [REPLY_TEXT] = "text", [REPLY_BINARY] = "binary", [REPLY_CLOSE] = "close"};
+    [REPLY_RESPONSE] = "response", [REPLY_FILE] = "file",   [REPLY_TEXT] = "text",
+    [REPLY_BINARY] = "binary",     [REPLY_CLOSE] = "close",
+};
 
 static inline bool is_word(const struct value *v, const char *word)
 {

@@ -14,6 +14,7 @@
 enum reply_kind {
     REPLY_DATA,     /* any untagged value, which is used as the body */
     REPLY_RESPONSE, /* { status =, headers =, body =, stream = } */
+    REPLY_FILE,     /* { status =, headers = }: the body is the connection's attached file */
     REPLY_TEXT,     /* { body = }: a WebSocket message of this type */
     REPLY_BINARY,
     REPLY_CLOSE, /* { status = the close code, body = the reason } */
@@ -37,6 +38,7 @@ struct written {
     bool accepts_tail; /* the caller can send a tail */
     const char *tail;  /* NULL, or bytes inside the reply that must be sent after the appended output */
     size_t tail_len;
+    uint64_t file_len;   /* the bytes of the attached file that must be sent after the appended output */
     bool last;           /* the connection closes after this reply */
     int status;          /* the status, if the reply was an HTTP response */
     const char *warning; /* a static string that describes a likely mistake in the behaviour */

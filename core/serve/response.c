@@ -343,7 +343,7 @@ static int write_whole(const struct reply *a, const struct response_to *to, stru
     struct buf json;
     const char *text = NULL;
     size_t len = 0;
-    bool is_head = to->flags & PARSED_HEAD;
+    bool omits_body = to->flags & PARSED_HEAD || a->kind == REPLY_FILE;
     buf_init(&json);
 
     int err = has_body(a) ? body_text(a, &json, &text, &len) : 0;
@@ -352,14 +352,16 @@ static int write_whole(const struct reply *a, const struct response_to *to, stru
 
     /* A handler for HEAD may state the length that a GET response would have (RFC 9110, section 8.6). */
     if (!err && has_body(a))
-        err = write_length(out, is_head && len == 0 && given.length != NO_LENGTH ? given.length : len);
+        err = write_length(out, omits_body && len == 0 && given.length != NO_LENGTH ? given.length : len);
     if (!err && a->status == 205) /* without a length, a client would wait for a body */
         err = write_length(out, 0);
     if (!err && (written->last || to->flags & PARSED_OLD))
         err = write_line(out, "Connection: ", written->last ? "close" : "keep-alive");
     err = err ? err : buf_append(out, "\r\n", 2);
 
-    if (!err && !is_head)
+    if (!err && a->kind == REPLY_FILE && has_body(a) && !(to->flags & PARSED_HEAD))
+        written->file_len = given.length;
+    if (!err && !omits_body)
         err = json.data ? buf_append(out, text, len) : reply_write_last(text, len, out, written);
     buf_fini(&json);
     return err;

@@ -1,15 +1,17 @@
 #include "serve/sendq.h"
 
+#include <unistd.h>
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
 
 struct part {
     struct list in_queue;
-    enum { PART_PRIVATE, PART_SHARED } kind;
+    enum { PART_PRIVATE, PART_SHARED, PART_FILE } kind;
     union {
         struct buf own;
         struct chunk *chunk;
+        struct sendq_file file;
     };
 };
 
@@ -20,6 +22,8 @@ static struct part *part_of(struct list *node)
 
 static struct iovec bytes_of(const struct part *p)
 {
+    if (p->kind == PART_FILE)
+        return (struct iovec){};
     if (p->kind == PART_SHARED)
         return (struct iovec){(void *)(uintptr_t)p->chunk->bytes, p->chunk->len};
     return (struct iovec){p->own.data, p->own.len};
@@ -50,10 +54,14 @@ static void delete_part(struct sendq *q, struct part *p)
     atomic_fetch_sub_explicit(&q->options->unsent, private_size(p), memory_order_relaxed);
 
     list_remove(&p->in_queue);
-    if (p->kind == PART_SHARED)
+    if (p->kind == PART_SHARED) {
         chunk_unref(&q->options->chunks, p->chunk);
-    else
+    } else if (p->kind == PART_FILE) {
+        close(p->file.fd);
+        q->file = NULL;
+    } else {
         buf_fini(&p->own);
+    }
     mem_free(p);
 }
 
@@ -67,7 +75,7 @@ void sendq_init(struct sendq *q, struct serve_options *options)
 void sendq_fini(struct sendq *q)
 {
     sendq_release_pinned(q);
-    sendq_consume(q, q->waiting_bytes);
+    sendq_drop_waiting(q);
     buf_fini(&q->older_marks);
     ASSERT(sendq_is_empty(q));
 }
@@ -187,17 +195,67 @@ int sendq_add_tail(struct sendq *q, struct msg **take, const char *bytes, size_t
     return add_shared(q, chunk_share_within(&q->options->chunks, take, (const uint8_t *)bytes, len), sent);
 }
 
+int sendq_add_file(struct sendq *q, struct sendq_file file)
+{
+    ASSERT(!q->file && file.at < file.end);
+    int err = push_part(q, (struct part){.kind = PART_FILE, .file = file});
+    if (err)
+        close(file.fd);
+    else
+        q->file = part_of(q->waiting.prev);
+    return err;
+}
+
 /* --- sending --- */
 
-void sendq_list_waiting(const struct sendq *q, struct iovec *out)
+const struct sendq_file *sendq_next_file(const struct sendq *q)
 {
-    size_t skipped = q->offset;
-    list_each(&q->waiting, it)
-    {
+    return q->file && q->waiting.next == &q->file->in_queue ? &q->file->file : NULL;
+}
+
+/* Shortens the file's range, and closes the file if nothing is left. */
+static void advance_file(struct sendq *q, size_t len)
+{
+    struct sendq_file *file = &q->file->file;
+    ASSERT(len <= file->end - file->at);
+    file->at += len;
+    if (file->at < file->end)
+        return;
+
+    q->waiting_count--;
+    delete_part(q, q->file);
+}
+
+void sendq_consume_file(struct sendq *q, size_t len)
+{
+    ASSERT(sendq_next_file(q));
+    advance_file(q, len);
+}
+
+int sendq_add_piece(struct sendq *q, struct buf *take)
+{
+    ASSERT(sendq_next_file(q));
+    if (push_part(q, (struct part){.kind = PART_PRIVATE, .own = *take}))
+        return ERR_NOMEM;
+
+    struct list *piece = q->waiting.prev;
+    list_remove(piece);
+    list_push_front(&q->waiting, piece);
+
+    advance_file(q, take->len);
+    buf_init(take);
+    return OK;
+}
+
+size_t sendq_list_waiting(const struct sendq *q, struct iovec *out)
+{
+    size_t skipped = q->offset, count = 0;
+    for (struct list *it = q->waiting.next; it != &q->waiting && part_of(it) != q->file; it = it->next) {
         struct iovec bytes = bytes_of(part_of(it));
-        *out++ = (struct iovec){(uint8_t *)bytes.iov_base + skipped, bytes.iov_len - skipped};
+        out[count++] = (struct iovec){(uint8_t *)bytes.iov_base + skipped, bytes.iov_len - skipped};
         skipped = 0;
     }
+    return count;
 }
 
 void sendq_consume(struct sendq *q, size_t len)
@@ -209,7 +267,7 @@ void sendq_consume(struct sendq *q, size_t len)
     list_each_safe(&q->waiting, it)
     {
         struct part *p = part_of(it);
-        if (q->offset < part_len(p))
+        if (p == q->file || q->offset < part_len(p))
             return;
 
         q->offset -= part_len(p);
@@ -218,10 +276,21 @@ void sendq_consume(struct sendq *q, size_t len)
     }
 }
 
+void sendq_drop_waiting(struct sendq *q)
+{
+    list_each_safe(&q->waiting, it) delete_part(q, part_of(it));
+    q->waiting_count = q->waiting_bytes = q->offset = 0;
+}
+
 void sendq_pin(struct sendq *q)
 {
-    list_splice_back(&q->pinned, &q->waiting);
-    q->waiting_count = q->waiting_bytes = q->offset = 0;
+    while (!list_empty(&q->waiting) && !sendq_next_file(q)) {
+        struct list *first = list_pop_front(&q->waiting);
+        list_push_back(&q->pinned, first);
+        q->waiting_count--;
+        q->waiting_bytes -= part_len(part_of(first)) - q->offset;
+        q->offset = 0;
+    }
 }
 
 void sendq_release_pinned(struct sendq *q)

@@ -1,13 +1,16 @@
 /* sendq.h - the send queue of a connection: the output that its socket has not accepted yet.
- * Owns:    the parts of the queue, their references to chunks, and their share of serve_options.unsent.
- * Threads: one at a time; performs no I/O.
- * Fails:   sendq_add and sendq_add_tail return ERR_NOMEM.
+ * Owns:    the parts of the queue, their references to chunks, their share of serve_options.unsent, and a file.
+ * Threads: one at a time; performs no I/O, except for closing the file.
+ * Fails:   the functions that add return ERR_NOMEM.
  *
  * A connection builds the output of a turn in one buffer, and offers that buffer to the socket. Usually the
  * socket accepts everything, and the queue stays empty. Otherwise the rest is added to the queue in parts. A
  * large push becomes a reference to a chunk (chunk.h), which other connections may share. All output between
  * two such pushes becomes one private part. A long string at the end of a reply, the *tail*, becomes a chunk
  * too, and stays in its message.
+ *
+ * One part may be a range of a file, which takes no memory. The parts behind it are *blocked*: they count as
+ * waiting, but are neither listed nor pinned until the file has been sent.
  *
  * A part is at first waiting. It is then either consumed by a write that succeeds at once, or pinned for an
  * asynchronous write. A pinned part is neither moved nor freed until sendq_release_pinned. */
@@ -27,6 +30,11 @@ struct sendq_range {
     size_t from, to;
 };
 
+struct sendq_file {
+    int fd;
+    uint64_t at, end; /* the unsent range */
+};
+
 struct sendq {
     struct serve_options *options;
     struct list pinned;  /* the oldest parts */
@@ -35,6 +43,7 @@ struct sendq {
     size_t waiting_bytes; /* excluding `offset` */
     size_t offset;        /* bytes of the first waiting part that have been sent */
     size_t memory;        /* the size of all parts, as if no chunk were shared */
+    struct part *file;    /* NULL, or the waiting part that is a file */
 
     /* The large pushes in the buffer that the next sendq_add receives. */
     struct sendq_range newest_mark; /* `to` is 0 if there are none */
@@ -59,11 +68,25 @@ int sendq_add(struct sendq *q, struct buf *out, size_t sent);
  * empty. May take the message, even if it fails. */
 int sendq_add_tail(struct sendq *q, struct msg **take, const char *bytes, size_t len, size_t sent);
 
-/* Stores the waiting bytes in `out`, which must have room for `waiting_count` elements. */
-void sendq_list_waiting(const struct sendq *q, struct iovec *out);
-/* Removes the first `len` waiting bytes. */
+/* Adds a range of a file, which is not empty. The queue must not have one yet. Takes the descriptor, even if it fails. */
+int sendq_add_file(struct sendq *q, struct sendq_file file);
+
+/* Returns the file if it is the first waiting part, and otherwise NULL. */
+const struct sendq_file *sendq_next_file(const struct sendq *q);
+/* Removes `len` bytes that have been sent from the start of that file's range, and closes the file at its end. */
+void sendq_consume_file(struct sendq *q, size_t len);
+/* Like sendq_consume_file, for bytes that have only been read. On success, their buffer becomes a part before
+ * the file. */
+int sendq_add_piece(struct sendq *q, struct buf *take);
+
+/* Stores the waiting parts that are not blocked in `out`, which must have room for `waiting_count` elements.
+ * Returns their number. */
+size_t sendq_list_waiting(const struct sendq *q, struct iovec *out);
+/* Removes the first `len` waiting bytes, which must not be blocked. */
 void sendq_consume(struct sendq *q, size_t len);
-/* Pins all waiting parts. */
+/* Removes all waiting parts, and closes the file. */
+void sendq_drop_waiting(struct sendq *q);
+/* Pins the waiting parts that are not blocked. */
 void sendq_pin(struct sendq *q);
 void sendq_release_pinned(struct sendq *q);
 

@@ -16,6 +16,8 @@ uint64_t timeouts_due_ns(const struct connection *c)
         ms = is_draining(c) ? GRACE_MS : o->message_timeout_ms;
     else if (c->sending)
         ms = o->write_timeout_ms;
+    else if (c->sendq.file) /* the file waits for the connection's next turn, not for the client */
+        ms = TIME_FOREVER;
     else if (sends_heartbeats(c))
         ms = o->idle_timeout_ms < HEARTBEAT_MS ? o->idle_timeout_ms : HEARTBEAT_MS;
     else if (is_streaming(c) || awaits_handler(c))

@@ -336,6 +336,8 @@ int tls_socket_write(struct tls_socket *s, uv_write_t *request, const uv_buf_t *
     }
 
     s->rest = (struct cursor){s->buffers, count, 0};
+    if (s->wire.len == 0 && !encrypt_record(s, &s->rest))
+        return UV_EPROTO;
     return write_wire_later(s, request, on_sent);
 }
 

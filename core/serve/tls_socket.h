@@ -69,8 +69,8 @@ bool tls_socket_flush(struct tls_socket *s);
 /* Adds close_notify to TLS's own messages, unless that has been done or the session is not open. */
 void tls_socket_close(struct tls_socket *s);
 
-/* Begins to write the rest asynchronously, after one of the two functions above has left some output. Copies
- * the array, which may be empty, but not the bytes. Returns 0 or an error of libuv.
+/* Begins an asynchronous write. Copies the array, but not the bytes. The array may be empty if tls_socket_flush
+ * has left some output. Returns 0 or an error of libuv.
  *
  * `on_sent` is called each time that the socket has accepted one record. Unless that call reports an error,
  * it must call tls_socket_continue. */

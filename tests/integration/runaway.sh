@@ -178,6 +178,59 @@ LUA
   [ "$(grep -c "worker lost" "$work/err.log")" -eq 0 ] || fail "a worker was lost"
 }
 
+# The worker is lost while the file is in the send queue, and then while the connection has not seen the reply yet.
+a_lost_worker_closes_the_files_of_its_downloads() {
+  truncate -s 100M "$work/big"
+  write behaviors/site.lua <<'LUA'
+local dozor = require "dozor"
+local files = dozor.http.files "."
+local function hang() dozor.uv.sleep(2 ^ 31 - 1) end
+return {
+  init = function() return {} end,
+  handle_cast = hang,
+  handle_call = function(request, state, from)
+    dozor.send("downloader", dozor.self())
+    local reply = files({ path = "big", method = "GET", headers = {} }, state, from)
+    if request.path == "/hang" then hang() end
+    return reply
+  end,
+}
+LUA
+  write download.lua <<'LUA'
+local dozor = require "dozor"
+local uv = dozor.uv
+local function is_open()
+  local folder = uv.fs_scandir "/proc/self/fd"
+  for fd in function() return uv.fs_scandir_next(folder) end do
+    if (uv.fs_readlink("/proc/self/fd/" .. fd) or ""):find "/big$" then return true end
+  end
+end
+
+dozor.register "downloader"
+local port = dozor.behaviors.get("http_server").port(dozor.spawn("http_server", { { port = 0, behavior = "site" } }))
+for _, path in ipairs { "/", "/hang" } do
+  local socket = uv.new_tcp()
+  dozor.await(function(done) socket:connect("127.0.0.1", port, done) end)
+  socket:write("GET " .. path .. " HTTP/1.1\r\nHost: test\r\n\r\n")
+  local handler = dozor.receive "infinity"
+  if path == "/" then
+    dozor.await(function(done) socket:read_start(function() socket:read_stop() done() end) end)
+    assert(is_open())
+    dozor.cast(handler, "hang")
+  end
+
+  dozor.monitor(handler)
+  dozor.receive "infinity"
+  while is_open() do dozor.sleep(10) end
+  print("closed", path)
+end
+dozor.shutdown(0)
+LUA
+  run 0 "$dozor" run --workers 2 --max-turn-ms 200 "$work/download.lua"
+  expect out "closed	/hang"
+  [ "$(grep -c "worker lost" "$work/err.log")" -eq 2 ] || fail "not two workers were lost"
+}
+
 timer_messages_of_a_lost_worker_still_arrive() {
   write late.lua <<'LUA'
 local dozor, away = require "dozor", require "away"
@@ -468,6 +521,7 @@ run_tests \
   turn_may_run_indefinitely_without_a_limit \
   by_default_a_runaway_on_a_shared_worker_ends_after_3_s \
   a_kill_takes_effect_in_the_middle_of_a_turn \
+  a_lost_worker_closes_the_files_of_its_downloads \
   timer_messages_of_a_lost_worker_still_arrive \
   hanging_c_behavior_has_its_worker_abandoned \
   hanging_c_child_of_a_shared_supervisor_restarts_on_a_new_worker \

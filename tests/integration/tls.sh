@@ -49,6 +49,7 @@ return {
   handle_call = dozor.http.routes {
     ["GET /"] = describe,
     ["GET /large"] = function() return ("0123456789"):rep(1500000) end,
+    ["GET /files/*"] = dozor.http.files ".",
     ["POST /echo"] = function(request) return request.body end,
     ["GET /stream"] = stream_forever,
     ["GET /flood"] = function(_, connection)
@@ -120,6 +121,15 @@ a_client_verifies_the_chain_with_either_version() {
 
   talk 'hello\nbye\n'
   expect out "got hello"
+}
+
+large_files_share_one_connection() {
+  head -c 9000001 /dev/urandom >"$work/app/big"
+  start_node
+  [ "$(get -w '%{num_connects} ' -o "$work/first" "$url/files/big" -o "$work/second" "$url/files/big")" = "1 0 " ] || fail "a second connection"
+  cmp "$work/first" "$work/app/big" || fail "the first download differs"
+  cmp "$work/second" "$work/app/big" || fail "the second download differs"
+  [ -z "$(find "/proc/$node/fd" -lname "$work/app/big")" ] || fail "the file is still open"
 }
 
 weak_protocols_and_ciphers_are_refused() {
@@ -495,6 +505,7 @@ LUA
 
 run_tests \
   a_client_verifies_the_chain_with_either_version \
+  large_files_share_one_connection \
   weak_protocols_and_ciphers_are_refused \
   only_an_orderly_end_sends_close_notify \
   the_timeouts_of_a_server_apply \

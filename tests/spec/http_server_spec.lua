@@ -850,7 +850,7 @@ it("slow clients share a long response, also after the first of them has left", 
 end)
 
 describe("dozor.http.files", function()
-  local big = ("0123456789abcdef"):rep(600000)
+  local big = ("0123456789abcdefg"):rep(560000) -- the odd period reveals a piece from the wrong offset
   local latest -- the process of the latest connection
 
   local function init()
@@ -858,7 +858,7 @@ describe("dozor.http.files", function()
     return {}
   end
 
-  local function with_files(test)
+  local function with_files(test, options)
     local top = assert(dozor.uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/files-XXXXXX"))
     assert(os.execute(([[cd '%s' && mkdir -p www/sub www/odd/index.html www-private && echo secret | tee secret www/.env www-private/a > /dev/null &&
       printf home > www/index.html && printf below > www/sub/index.html && : > www/empty && mkfifo www/fifo &&
@@ -867,9 +867,19 @@ describe("dozor.http.files", function()
     local file = assert(io.open(top .. "/www/big", "wb"))
     file:write(big)
     file:close()
+    local files = dozor.http.files(top .. "/www")
     local name = "spec_files_" .. top:match "%w+$"
-    dozor.behaviors.register(name, { init = init, handle_call = dozor.http.routes { ["GET /s/*"] = dozor.http.files(top .. "/www") } })
-    local server = dozor.spawn("http_server", { { port = 0, behavior = name, max_unsent_bytes = 300000 } })
+    dozor.behaviors.register(name, { init = init, handle_call = dozor.http.routes {
+      ["GET /s/*"] = files,
+      ["HEAD /as-get/*"] = function(request, state, from)
+        request.method = "GET"
+        return files(request, state, from)
+      end,
+      ["GET /crash"] = function() error "boom" end,
+    } })
+    options = options or {}
+    options.port, options.behavior, options.max_unsent_bytes = 0, name, 300000
+    local server = dozor.spawn("http_server", { options })
     local ok, err = pcall(test, http_server.port(server), server, top)
     stop(server)
     os.execute(("rm -r '%s'"):format(top))
@@ -931,10 +941,106 @@ describe("dozor.http.files", function()
     end)
   end)
 
+  it("keeps the connection after a large file, and sends pipelined responses in order", function()
+    with_files(function(port, _, top)
+      local c = client.connect(port, 65536)
+      c:send(GET:format "/s/big" .. GET:format "/s/" .. GET:format "/s/big")
+      truthy(select(3, receive(c)) == big)
+      equal(select(3, receive(c)), "home")
+      truthy(select(3, receive(c)) == big)
+      wait_until(function() return not is_open(top) end)
+    end)
+  end)
+
+  --- Returns a client that has requested the large file, and reads nothing.
+  local function stalled_download(port, top)
+    local c = client.connect(port, 65536):pause()
+    c:send(GET:format "/s/big")
+    wait_until(function() return is_open(top) end)
+    return c
+  end
+
+  local function write(path, mode, text)
+    local file = assert(io.open(path, mode))
+    file:write(text)
+    file:close()
+  end
+
+  it("closes the connection early if a large file shrinks", function()
+    with_files(function(port, _, top)
+      local c = stalled_download(port, top)
+      write(top .. "/www/big", "wb", "")
+      equal((receive(c:resume(), true)), 200)
+      truthy(#c:ended() < #big)
+      truthy(not is_open(top))
+    end)
+  end)
+
+  it("sends the announced bytes of a large file that grows, and then is replaced", function()
+    with_files(function(port, _, top)
+      local c = stalled_download(port, top)
+      write(top .. "/www/big", "ab", "more")
+      write(top .. "/new", "wb", "new")
+      assert(dozor.uv.fs_rename(top .. "/new", top .. "/www/big"))
+      truthy(select(3, receive(c:resume())) == big)
+      equal(select(3, get(c, "/s/big")), "new")
+      truthy(not is_open(top))
+    end)
+  end)
+
+  it("closes a large file whose client reads nothing for write_timeout_ms", function()
+    with_files(function(port, _, top)
+      local c = client.connect(port, 65536)
+      equal((receive(c:send(GET:format "/s/big"), true)), 200)
+      c:pause()
+      wait_until(function() return not is_open(top) end)
+      truthy(#c:resume():ended() < #big)
+    end, { write_timeout_ms = 200 })
+  end)
+
+  it("sends no body for HEAD, even if the route takes the request for a GET", function()
+    with_files(function(port, _, top)
+      local c = client.connect(port)
+      equal(select(2, receive(c:send "HEAD /as-get/big HTTP/1.1\r\nHost: spec\r\n\r\n", true))["content-length"], tostring(#big))
+      equal(select(3, get(c, "/s/")), "home")
+      truthy(not is_open(top))
+    end)
+  end)
+
+  it("closes the connection after a large file if the client asks for that", function()
+    with_files(function(port, _, top)
+      local c = client.connect(port)
+      equal(select(2, receive(c:send "GET /s/big HTTP/1.0\r\n\r\n", true)).connection, "close")
+      truthy(c:ended() == big)
+      truthy(not is_open(top))
+    end)
+  end)
+
+  it("finishes a large file although the pipelined responses after it exceed max_unsent_bytes", function()
+    with_files(function(port, _, top)
+      local medium = big:sub(1, 200000)
+      write(top .. "/www/medium", "wb", medium)
+      local c = client.connect(port, 65536):send(GET:format "/s/big" .. GET:format("/s/medium"):rep(5))
+      truthy(select(3, receive(c)) == big)
+      truthy(select(3, receive(c)) == medium)
+      truthy(select(3, receive(c)) == medium)
+      equal(c:ended(), "")
+    end)
+  end)
+
+  it("finishes a large file although a pipelined request after it crashes the handler", function()
+    with_files(function(port)
+      local c = client.connect(port, 65536):send(GET:format "/s/big" .. GET:format "/crash")
+      truthy(select(3, receive(c)) == big)
+      equal((receive(c)), 500)
+    end)
+  end)
+
   it("closes a file at once when the process that streams it is killed", function()
     with_files(function(port, _, top)
       local c = client.connect(port, 65536)
       equal((receive(c:send(GET:format "/s/big"), true)), 200)
+      c:pause()
       collectgarbage "stop"
       dozor.kill(latest)
       local is_closed = pcall(wait_until, function() return not is_open(top) end)

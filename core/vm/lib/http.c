@@ -1,5 +1,5 @@
 /* http.c - lets `test.request` use the HTTP server's own parser and writer, without a connection, and lets
- * a handler decide about the origin of a WebSocket. */
+ * a handler decide about the origin of a WebSocket, and give a file to its connection. */
 #include "base/err.h"
 #include "proc/tracer.h"
 #include "serve/connection.h"
@@ -9,6 +9,7 @@
 #include "serve/websocket.h"
 #include "vm/codec/decode.h"
 #include "vm/codec/encode.h"
+#include "vm/codec/ident.h"
 #include "vm/state/error.h"
 #include "vm/state/lib.h"
 #include "vm/process/lib_trace.h"
@@ -111,8 +112,18 @@ static int allow_origin(lua_State *L)
     return 0;
 }
 
-const luaL_Reg lib_http[] = {{"http_parse", http_parse},
-                             {"http_respond", http_respond},
-                             {"is_foreign_origin", is_foreign_origin},
-                             {"allow_origin", allow_origin},
-                             {NULL, NULL}};
+/* attach_file(from, fd, at) -> boolean; see connection_attach_file */
+static int attach_file(lua_State *L)
+{
+    struct ref from;
+    int fd = (int)luaL_checkinteger(L, 2);
+    uint64_t at = (uint64_t)luaL_checkinteger(L, 3);
+    bool is_call = vm_to_ref(L, 1, &from);
+    lua_pushboolean(L, is_call && connection_attach_file(vm_state(L)->thread, from.owner, from.num, fd, at));
+    return 1;
+}
+
+const luaL_Reg lib_http[] = {
+    {"http_parse", http_parse},     {"http_respond", http_respond}, {"is_foreign_origin", is_foreign_origin},
+    {"allow_origin", allow_origin}, {"attach_file", attach_file},   {NULL, NULL},
+};

@@ -11,7 +11,8 @@ local uv = require "dozor.uv"
 
 local M = {}
 
-local CHUNK_BYTES = 256 * 1024 -- a larger file is streamed
+local CHUNK_BYTES = 256 * 1024 -- a larger file is not read into the response
+local KIND = true -- see http.lua
 local O_PATH = 0x200000 -- see open(2)
 local TEXT = "; charset=utf-8"
 local TYPES = {
@@ -104,9 +105,9 @@ local function open(root, path)
   return file.fd and file
 end
 
---- Sends the file in chunks. Each call returns once the socket has accepted the chunk, so a slow client costs
---- one chunk of memory. If the file has shrunk, the connection is closed early, and the client sees an
---- incomplete response.
+--- Sends the file in chunks, to a caller that cannot take the file itself. Each call returns once the
+--- socket has accepted the chunk, so a slow client costs one chunk of memory. If the file has shrunk, the
+--- connection is closed early, and the client sees an incomplete response.
 local function stream(http, file, connection)
   local at, size = 0, file.stat.size
   while at < size do
@@ -138,6 +139,12 @@ local function send(http, file, name, request, from)
   if stat.size <= CHUNK_BYTES then
     response.body = assert(uv.fs_read(file.fd, stat.size, 0))
     return response
+  end
+
+  if core.awaits(from) and core.attach_file(from, file.fd, 0) then
+    file.fd = nil -- the connection closes it
+    process.reply(from, { [KIND] = "file", status = response.status, headers = headers })
+    return process.NOREPLY
   end
 
   response.stream = true

@@ -1,7 +1,9 @@
 /* test_sendq.c - the order, the sharing and the accounting of a connection's unsent output. */
 #include "options.h"
 
+#include <fcntl.h>
 #include <string.h>
+#include <unistd.h>
 #include "base/err.h"
 #include "fault_alloc.h"
 #include "serve/sendq.h"
@@ -303,6 +305,139 @@ static void a_failed_allocation_leaves_no_gap_and_no_leak(void **state)
     }
 }
 
+static bool is_open(int fd)
+{
+    return fcntl(fd, F_GETFD) != -1;
+}
+
+/* Queues 3 bytes, the range from 10 to 110 of a file, and 5 bytes. Returns the file's descriptor. */
+static int add_file_between_pushes(struct sendq *q)
+{
+    int fd = open("/dev/null", O_RDONLY);
+    add_push(q, 'a', 3, 0);
+    assert_int_equal(sendq_add_file(q, (struct sendq_file){.fd = fd, .at = 10, .end = 110}), OK);
+    add_push(q, 'v', 5, 0);
+    return fd;
+}
+
+/* Checks that the only part that can be written is `text`. */
+static void assert_listed(const struct sendq *q, const char *text)
+{
+    struct iovec parts[MAX_PARTS];
+    assert_int_equal(sendq_list_waiting(q, parts), 1);
+    assert_int_equal(parts[0].iov_len, strlen(text));
+    assert_memory_equal(parts[0].iov_base, text, strlen(text));
+}
+
+static void a_file_blocks_the_parts_after_it_and_is_closed_at_its_end(void **)
+{
+    struct serve_options *o = test_options_new(&usual_options);
+    struct iovec parts[MAX_PARTS];
+    struct sendq q;
+    sendq_init(&q, o);
+    int fd = add_file_between_pushes(&q);
+
+    assert_int_equal(q.waiting_bytes, 8);
+    assert_int_equal(total(o), 8 + 3 * SENDQ_PART_OVERHEAD);
+    assert_null(sendq_next_file(&q));
+    assert_listed(&q, "abc");
+
+    sendq_consume(&q, 3);
+    assert_int_equal(sendq_list_waiting(&q, parts), 0);
+    sendq_consume_file(&q, 99);
+    assert_int_equal(sendq_next_file(&q)->at, 109);
+    assert_true(is_open(fd));
+
+    sendq_consume_file(&q, 1);
+    assert_false(is_open(fd));
+    assert_null(sendq_next_file(&q));
+    assert_listed(&q, "vwxyz");
+    sendq_consume(&q, 5);
+    assert_true(sendq_is_empty(&q));
+
+    sendq_fini(&q);
+    finish(o);
+}
+
+static void pinning_stops_at_the_file_and_a_piece_goes_before_it(void **)
+{
+    struct serve_options *o = test_options_new(&usual_options);
+    struct buf piece = {};
+    struct sendq q;
+    sendq_init(&q, o);
+    int fd = add_file_between_pushes(&q);
+
+    sendq_consume(&q, 1);
+    sendq_pin(&q);
+    assert_int_equal(q.waiting_bytes, 5);
+    assert_int_equal(q.waiting_count, 2);
+    sendq_release_pinned(&q);
+
+    assert_int_equal(buf_append(&piece, "1234", 4), OK);
+    assert_int_equal(sendq_add_piece(&q, &piece), OK);
+    assert_null(piece.data);
+    assert_null(sendq_next_file(&q));
+    assert_listed(&q, "1234");
+    sendq_consume(&q, 4);
+    assert_int_equal(sendq_next_file(&q)->at, 14);
+
+    /* The last piece ends the file, and unblocks the parts after it. */
+    sendq_consume_file(&q, 94);
+    assert_int_equal(buf_append(&piece, "56", 2), OK);
+    assert_int_equal(sendq_add_piece(&q, &piece), OK);
+    assert_false(is_open(fd));
+    assert_waiting(&q, (const uint8_t *)"56vwxyz");
+
+    sendq_fini(&q);
+    finish(o);
+}
+
+static void dropping_the_waiting_parts_closes_the_file_and_spares_the_pinned_ones(void **)
+{
+    struct serve_options *o = test_options_new(&usual_options);
+    struct sendq q;
+    sendq_init(&q, o);
+    int fd = add_file_between_pushes(&q);
+
+    sendq_pin(&q);
+    sendq_drop_waiting(&q);
+    assert_false(is_open(fd));
+    assert_int_equal(total(o), 3 + SENDQ_PART_OVERHEAD);
+
+    fd = add_file_between_pushes(&q);
+    sendq_fini(&q);
+    assert_false(is_open(fd));
+    finish(o);
+}
+
+static void a_failed_allocation_leaks_no_file_and_skips_no_piece(void **)
+{
+    struct serve_options *o = test_options_new(&usual_options);
+    struct buf piece = {};
+    struct sendq q;
+    sendq_init(&q, o);
+    assert_int_equal(buf_append(&piece, "1234", 4), OK);
+
+    int fd = open("/dev/null", O_RDONLY);
+    fault_alloc_reset();
+    fault_alloc_fail_at(1);
+    assert_int_equal(sendq_add_file(&q, (struct sendq_file){.fd = fd, .end = 1}), ERR_NOMEM);
+    assert_false(is_open(fd));
+
+    fault_alloc_reset();
+    (void)add_file_between_pushes(&q);
+    sendq_consume(&q, 3);
+    fault_alloc_reset();
+    fault_alloc_fail_at(1);
+    assert_int_equal(sendq_add_piece(&q, &piece), ERR_NOMEM);
+    fault_alloc_reset();
+    assert_int_equal(sendq_next_file(&q)->at, 10);
+
+    buf_fini(&piece);
+    sendq_fini(&q);
+    finish(o);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -315,6 +450,10 @@ int main(void)
         cmocka_unit_test(equal_tails_are_stored_once_and_outlive_the_first_queue),
         cmocka_unit_test(a_failed_allocation_of_a_tail_leaks_nothing),
         cmocka_unit_test(a_failed_allocation_leaves_no_gap_and_no_leak),
+        cmocka_unit_test(a_file_blocks_the_parts_after_it_and_is_closed_at_its_end),
+        cmocka_unit_test(pinning_stops_at_the_file_and_a_piece_goes_before_it),
+        cmocka_unit_test(dropping_the_waiting_parts_closes_the_file_and_spares_the_pinned_ones),
+        cmocka_unit_test(a_failed_allocation_leaks_no_file_and_skips_no_piece),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

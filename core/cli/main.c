@@ -90,6 +90,7 @@ static int run_command(const struct cli_command *command, int argc, char **argv)
 {
     struct invocation call = {command, argc, argv, 0};
     uv_thread_t thread;
+    startup_allow_workers();
     if (command == &cli_run || command == &cli_up)
         return command->main(argc, argv);
 

@@ -95,7 +95,11 @@ void startup(void)
     if (getpid() == 1)
         leave_process_1();
     reset_signals();
+    startup_allow_descriptors(DESCRIPTORS);
+}
 
+void startup_allow_workers(void)
+{
     /* The usual soft limit of 1024 is too low on a machine with hundreds of processors, each of which gets a
      * worker. The limit is raised only when necessary, because programs that scripts start inherit it. */
     startup_allow_descriptors(DESCRIPTORS + (rlim_t)usable_cores() * DESCRIPTORS_PER_WORKER);

@@ -8,10 +8,13 @@
 
 /* After this call, descriptors 0 to 2 are open, no signal is blocked, and SIGCHLD is not ignored. In this
  * process, SIGPIPE and SIGXFSZ only cause the write to fail. In programs started by scripts, both signals
- * keep their default action. The open-file limit is high enough for one worker per processor, if the system
+ * keep their default action. The open-file limit is high enough for a command without a host, if the system
  * allows it. If the program is process 1 (the first process of a container), the program forks. The child
  * continues normally, and the parent runs startup_tend. */
 void startup(void);
+/* Raises the open-file limit to what one worker per processor needs, if the system allows it. This reads the
+ * CPU quota from several files, so only a command that creates a host calls it. */
+void startup_allow_workers(void);
 /* Raises the soft limit of open files to `needed`, or to the hard limit if that is lower. */
 void startup_allow_descriptors(rlim_t needed);
 /* Performs the duties of process 1: forwards signals to `child` and reaps orphans. Returns the child's exit

@@ -354,6 +354,7 @@ static void push_value(lua_State *L, struct read *r)
 static int run_main(lua_State *L)
 {
     struct program *p = lua_touserdata(L, 1);
+    lua_gc(L, LUA_GCSTOP, 0); /* loading the modules makes hardly any garbage */
     offer_modules(L);
 
     lua_getglobal(L, "debug");
@@ -364,6 +365,7 @@ static int run_main(lua_State *L)
     lua_pushstring(L, p->module);
     lua_call(L, 1, 1);
     lua_getfield(L, -1, "main");
+    lua_gc(L, LUA_GCRESTART, -1); /* -1: wait for the usual pause before the first collection */
 
     luaL_checkstack(L, (int)p->count, "words");
     for (size_t i = 0; i < p->count; i++)

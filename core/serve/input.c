@@ -12,7 +12,8 @@
 #include "serve/timeouts.h"
 #include "serve/upload.h"
 
-#define SMALL_INPUT 16384u /* input that a connection may always buffer, regardless of the total */
+#define SMALL_INPUT       16384u /* input that a connection may always buffer, regardless of the total */
+#define FIRST_VALUE_BYTES 256u   /* the initial room for a request's value */
 
 /* Parses and dispatches one message, using `room` as scratch space. Returns the number of bytes consumed, or
  * 0 if the message is incomplete. */
@@ -21,6 +22,12 @@ static size_t parse_message(struct connection *c, const uint8_t *data, size_t le
     struct build value;
     struct parsed parsed;
     buf_clear(room);
+    if (buf_reserve(room, VALUE_OFFSET + FIRST_VALUE_BYTES)) {
+        enter_phase(c, PHASE_CUT);
+        return 0;
+    }
+
+    room->len = VALUE_OFFSET;
     build_init(&value, room);
 
     bool whole = stream_read(&c->stream, c->options, data, len, &value, &parsed);
@@ -262,6 +269,13 @@ static bool waits_for_handshake(const struct connection *c)
     return c->tls && tls_socket_is_waiting(c->tls);
 }
 
+/* True if the next read goes straight into the input buffer, as the rest of a long message does. A short
+ * message must not reserve room for a whole read, because no limit counts unused capacity. */
+static bool reads_in_place(const struct connection *c)
+{
+    return !c->tls && c->phase == PHASE_OPEN && c->in.len >= READ_BYTES;
+}
+
 /* Without a buffer, libuv reads nothing and reports UV_ENOBUFS. */
 static void get_buffer(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
 {
@@ -269,8 +283,14 @@ static void get_buffer(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
     bool must_wait = c->tls && c->phase == PHASE_OPEN && !tls_socket_may_read(c->tls);
     (void)suggested;
 
-    out->base = must_wait ? NULL : mem_alloc(READ_BYTES);
-    out->len = out->base ? READ_BYTES : 0;
+    size_t len = READ_BYTES;
+    if (reads_in_place(c)) { /* no limit counts unused capacity, so only a full buffer grows */
+        out->base = buf_reserve(&c->in, 1) ? NULL : (char *)c->in.data + c->in.len;
+        len = c->in.cap - c->in.len < len ? c->in.cap - c->in.len : len;
+    } else {
+        out->base = must_wait ? NULL : mem_alloc(READ_BYTES);
+    }
+    out->len = out->base ? len : 0;
 }
 
 void input_on_client_message(struct connection *c, const struct msg *m)
@@ -294,11 +314,18 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
     if (n > 0 && c->phase != PHASE_OPEN)
         c->may_send_more = true;
 
-    if (n > 0 && c->tls)
+    bool is_in_place = reads_in_place(c);
+    if (n > 0 && is_in_place) {
+        c->in.len += (size_t)n;
+        input_parse_buffered(c);
+        input_count(c);
+    } else if (n > 0 && c->tls) {
         on_tls_input(c, (const uint8_t *)buffer->base, (size_t)n);
-    else if (n > 0 && c->phase == PHASE_OPEN)
+    } else if (n > 0 && c->phase == PHASE_OPEN) {
         on_input(c, (const uint8_t *)buffer->base, (size_t)n);
-    mem_free(buffer->base);
+    }
+    if (!is_in_place)
+        mem_free(buffer->base);
 
     if (n < 0 && !(n == UV_ENOBUFS && waits_for_handshake(c))) {
         uv_read_stop(stream);

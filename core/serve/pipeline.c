@@ -4,6 +4,7 @@
 #include <netinet/tcp.h>
 #include <string.h>
 #include <sys/socket.h>
+#include "base/alloc.h"
 #include "base/err.h"
 #include "proc/send.h"
 #include "proc/tracer.h"
@@ -14,19 +15,26 @@
 #include "serve/upload.h"
 
 #define KEEPALIVE_S 60u
-#define REPLY_BYTES 512u /* initial size of the output buffer */
+#define REPLY_BYTES 512u   /* initial size of the output buffer */
+#define TAKEN_BYTES 16384u /* a request of this size is not copied into its message */
 
 /* --- requests --- */
 
-static struct msg *new_call(struct thread *t, const struct buf *value)
+static struct msg *new_call(struct thread *t, struct buf *block)
 {
-    if (value->len > MSG_SMALL_ROOM)
-        return msg_new_copy(MSG_CALL, value->data, value->len);
+    size_t len = block->len - VALUE_OFFSET;
+    if (len >= TAKEN_BYTES) {
+        uint8_t *fitted = mem_realloc(block->data, block->len); /* the limits count no unused capacity */
+        block->data = fitted ? fitted : block->data;
+        return msg_new_within(MSG_CALL, block, block->data + VALUE_OFFSET, len);
+    }
+    if (len > MSG_SMALL_ROOM)
+        return msg_new_copy(MSG_CALL, block->data + VALUE_OFFSET, len);
 
     struct msg *m = thread_new_message(t, MSG_CALL);
     if (m) {
-        memcpy(m->bytes, value->data, value->len);
-        m->len = (uint32_t)value->len;
+        memcpy(m->bytes, block->data + VALUE_OFFSET, len);
+        m->len = (uint32_t)len;
     }
     return m;
 }
@@ -53,7 +61,7 @@ static struct trace *begin_request(struct connection *c, const struct parsed *pa
 }
 
 /* Sends a request to the handler. If that fails, the error becomes the reply. */
-static void send_call(struct connection *c, const struct buf *value, const struct parsed *parsed,
+static void send_call(struct connection *c, struct buf *block, const struct parsed *parsed,
                       struct trace **take_trace)
 {
     struct thread *t = thread_of(c);
@@ -67,11 +75,11 @@ static void send_call(struct connection *c, const struct buf *value, const struc
         return;
     }
     if (parsed->is_reply) {
-        proc_send_small_reply(t, self, self, ref, value->data, value->len);
+        proc_send_small_reply(t, self, self, ref, block->data + VALUE_OFFSET, block->len - VALUE_OFFSET);
         return;
     }
 
-    struct msg *m = new_call(t, value);
+    struct msg *m = new_call(t, block);
     if (!m) {
         enter_phase(c, PHASE_CUT);
         return;
@@ -110,13 +118,13 @@ static void pop_unanswered(struct unanswered *u)
     u->bytes -= oldest;
 }
 
-void pipeline_call(struct connection *c, const struct buf *value, const struct parsed *parsed)
+void pipeline_call(struct connection *c, struct buf *block, const struct parsed *parsed)
 {
-    push_unanswered(c, value ? value->len : 0);
+    push_unanswered(c, block ? block->len - VALUE_OFFSET : 0);
     c->call_count++;
 
     struct trace *trace = begin_request(c, parsed);
-    send_call(c, value, parsed, &trace);
+    send_call(c, block, parsed, &trace);
     trace_unref(trace);
 }
 

@@ -7,11 +7,13 @@
 
 #include "serve/connection_state.h"
 
-#define NUMBER_SHIFT 8 /* the ref of a call is its number shifted by this, plus its flags */
+#define NUMBER_SHIFT 8                  /* the ref of a call is its number shifted by this, plus its flags */
+#define VALUE_OFFSET sizeof(struct msg) /* leaves room for the header of a message before a value */
 
 /* Numbers a request, and sends it to the handler. If `parsed` has an error, that becomes the reply, and
- * `value` may be NULL. */
-void pipeline_call(struct connection *c, const struct buf *value, const struct parsed *parsed);
+ * `block` may be NULL. Otherwise the request's value begins at VALUE_OFFSET in `block`. A large block is taken,
+ * and becomes the message. */
+void pipeline_call(struct connection *c, struct buf *block, const struct parsed *parsed);
 /* Replies may arrive in any order and from any process, but are written in request order. Takes ownership of
  * the message. */
 void pipeline_on_reply(struct thread *t, struct connection *c, struct msg *m);

@@ -173,32 +173,37 @@ static bool on_control(struct websocket *w, const struct frame_head *h, const ui
     return true;
 }
 
+/* Only fragments are collected in `message`. A message of one frame is unmasked inside the value. */
 static bool on_data(struct websocket *w, const struct frame_head *h, const uint8_t *body, struct build *value,
                     struct parsed *out)
 {
-    size_t from = w->message.len;
-    if (buf_append(&w->message, body, h->body))
+    size_t from = w->message.len, len = from + h->body;
+    bool is_collected = from > 0 || !h->is_last;
+    if (is_collected && buf_append(&w->message, body, h->body))
         return refuse(w, out->used, ERR_NOMEM, CLOSE_FAILED, out);
-    if (h->body > 0)
-        unmask(w->message.data + from, h->body, h->mask);
 
     w->is_text = h->opcode == OP_MORE ? w->is_text : h->opcode == OP_TEXT;
     w->begun = !h->is_last;
     out->empty = w->begun;
-    if (w->begun)
+    if (w->begun) {
+        if (h->body > 0)
+            unmask(w->message.data + from, h->body, h->mask);
         return true;
-
-    if (w->is_text && !utf8_is_valid(w->message.data, w->message.len))
-        return refuse(w, out->used, ERR_FORMAT, CLOSE_NO_TEXT, out);
+    }
 
     if (!w->is_text) {
         out->flags = PARSED_BINARY;
         reply_build(value, REPLY_BINARY, 1);
         build_key(value, "body");
     }
-    build_string(value, (const char *)w->message.data, w->message.len);
+    build_string(value, (const char *)(is_collected ? w->message.data : body), len);
     buf_fini(&w->message);
-    return true;
+    if (value->err) /* the caller reports it */
+        return true;
+
+    uint8_t *text = value->buf->data + value->buf->len - len;
+    unmask(text + from, h->body, h->mask);
+    return !w->is_text || utf8_is_valid(text, len) || refuse(w, out->used, ERR_FORMAT, CLOSE_NO_TEXT, out);
 }
 
 bool websocket_read(struct websocket *w, const struct serve_options *o, const uint8_t *data, size_t len,

@@ -849,6 +849,49 @@ it("slow clients share a long response, also after the first of them has left", 
   stop(server)
 end)
 
+describe("a long request", function()
+  local connection -- the process of the latest connection
+  dozor.behaviors.register("spec_mirror", {
+    init = function(info)
+      connection = info.pid
+      return {}
+    end,
+    handle_call = function(request) return request.body or "" end,
+  })
+
+  local function start_mirror()
+    connection = nil
+    local server = dozor.spawn("http_server", { { port = 0, behavior = "spec_mirror", max_message_bytes = 2 ^ 21 } })
+    local c = client.connect(http_server.port(server))
+    wait_until(function() return connection end)
+    return server, c
+  end
+
+  local function body_of(length) return ("0123456789abcdefg"):rep(length / 17 + 1):sub(1, length) end
+  local function post(body) return ("POST / HTTP/1.1\r\nHost: spec\r\nContent-Length: %d\r\n\r\n"):format(#body) .. body end
+
+  it("arrives whole between others, whichever buffers it fills", function()
+    local server, c = start_mirror()
+    local lengths = { 16200, 16384, 3, 65480, 65536, 131020, 131072, 5, 1048576, 70000 }
+    for _, length in ipairs(lengths) do c:send(post(body_of(length))) end
+    for _, length in ipairs(lengths) do truthy(select(3, receive(c)) == body_of(length), length) end
+    stop(server)
+  end)
+
+  it("takes no room for a read that it may not need", function()
+    for sent, most in pairs { [1000] = 16384, [2 ^ 20 - 1000] = 2 ^ 20 + 16384 } do
+      local server, c = start_mirror()
+      local request, idle = post(body_of(2 ^ 20 + 1000)), dozor.info(connection).memory_bytes
+      dozor.await(function(done) c.socket:write(request:sub(1, sent), done) end)
+      wait_until(function() return dozor.info(connection).memory_bytes >= idle + sent end)
+      for _ = 1, 100 do truthy(dozor.info(connection).memory_bytes <= idle + most) end
+
+      truthy(select(3, receive(c:send(request:sub(sent + 1)))) == body_of(2 ^ 20 + 1000))
+      stop(server)
+    end
+  end)
+end)
+
 describe("dozor.http.files", function()
   local big = ("0123456789abcdefg"):rep(560000) -- the odd period reveals a piece from the wrong offset
   local latest -- the process of the latest connection

@@ -960,6 +960,34 @@ describe("dozor.http.files", function()
     end)
   end)
 
+  it("gives a file the same ETag by its own name and through links inside the folder", function()
+    with_files(function(port, _, top)
+      assert(dozor.uv.fs_symlink("sub", top .. "/www/alias"))
+      assert(dozor.uv.fs_symlink("index.html", top .. "/www/sub/link"))
+      local c = client.connect(port)
+      local etag = select(2, get(c, "/s/sub/index.html")).etag
+      for _, path in ipairs { "alias/index.html", "sub/link", "sub//index.html" } do
+        local _, headers, body = get(c, "/s/" .. path)
+        equal({ path, headers.etag, body }, { path, etag, "below" })
+      end
+      truthy(not is_open(top))
+    end)
+  end)
+
+  it("opens only a regular file without links in its name directly", function()
+    with_files(function(_, _, top)
+      local open_plain_file = require("dozor.core").open_plain_file
+      local fd, size = open_plain_file(top .. "/www", "sub/index.html")
+      equal({ size, (dozor.uv.fs_read(fd, 100, 0)) }, { 5, "below" })
+      dozor.uv.fs_close(fd)
+
+      for _, name in ipairs { "in.css", "up/secret", "sub", "sub/", "/index.html", "fifo", "sub/missing", "index.html/a", ("x"):rep(5000) } do
+        equal({ name, open_plain_file(top .. "/www", name) }, { name })
+      end
+      truthy(not is_open(top))
+    end)
+  end)
+
   it("follows its folder when a deployment replaces that with a link", function()
     with_files(function(port, _, top)
       local c = client.connect(port)

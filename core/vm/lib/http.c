@@ -1,7 +1,13 @@
 /* http.c - lets `test.request` use the HTTP server's own parser and writer, without a connection, and lets
  * a handler decide about the origin of a WebSocket, and give a file to its connection. */
+#include <fcntl.h>
+#include <limits.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 #include "base/err.h"
 #include "proc/tracer.h"
+#include "sched/sched.h"
 #include "serve/connection.h"
 #include "serve/http.h"
 #include "serve/origin.h"
@@ -91,6 +97,61 @@ static int http_respond(lua_State *L)
     return 2;
 }
 
+/* Opens the regular file at `path`, whose components from `name` on must not be symbolic links. Returns -1 for
+ * anything else. Overwrites the slashes of `name`.
+ *
+ * openat2 could do this in one call, but an older filter of system calls may answer it by killing the node. */
+static int open_without_links(const char *path, char *name, struct stat *status)
+{
+    int folder = AT_FDCWD, fd = -1;
+    for (char *slash; folder != -1 && (slash = strchr(name, '/')) != NULL; path = name = slash + 1) {
+        *slash = '\0';
+        int inner = slash > name ? openat(folder, path, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1;
+        if (folder >= 0)
+            close(folder);
+        folder = inner;
+    }
+
+    /* Opening a FIFO or a device has effects, so the type is checked before, and again afterwards. */
+    if (folder != -1 && fstatat(folder, path, status, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(status->st_mode))
+        fd = openat(folder, path, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_NOCTTY | O_CLOEXEC);
+    if (folder >= 0)
+        close(folder);
+    if (fd < 0 || (fstat(fd, status) == 0 && S_ISREG(status->st_mode)))
+        return fd;
+
+    close(fd);
+    return -1;
+}
+
+/* open_plain_file(folder, name) -> the descriptor, the size, and the seconds and nanoseconds of the mtime */
+static int open_plain_file(lua_State *L)
+{
+    char path[PATH_MAX];
+    struct stat status;
+    size_t folder_len, name_len;
+    const char *folder = luaL_checklstring(L, 1, &folder_len), *name = luaL_checklstring(L, 2, &name_len);
+    if (folder_len + 1 + name_len >= sizeof path)
+        return 0;
+
+    char *own_name = mempcpy(mempcpy(path, folder, folder_len), "/", 1);
+    memcpy(own_name, name, name_len + 1);
+
+    /* A disk may hang, and the watchdog can replace a worker only while it is outside the core's section. */
+    struct section *section = &worker_of_thread(vm_state(L)->thread)->section;
+    section_leave(section, false);
+    int fd = open_without_links(path, own_name, &status);
+    (void)section_enter(section);
+    if (fd < 0)
+        return 0;
+
+    lua_pushinteger(L, fd);
+    lua_pushinteger(L, status.st_size);
+    lua_pushinteger(L, status.st_mtim.tv_sec);
+    lua_pushinteger(L, status.st_mtim.tv_nsec);
+    return 4;
+}
+
 /* is_foreign_origin(origin, host, forwarded_host) -> boolean; see origin_is_foreign */
 static int is_foreign_origin(lua_State *L)
 {
@@ -124,6 +185,11 @@ static int attach_file(lua_State *L)
 }
 
 const luaL_Reg lib_http[] = {
-    {"http_parse", http_parse},     {"http_respond", http_respond}, {"is_foreign_origin", is_foreign_origin},
-    {"allow_origin", allow_origin}, {"attach_file", attach_file},   {NULL, NULL},
+    {"http_parse", http_parse},
+    {"http_respond", http_respond},
+    {"is_foreign_origin", is_foreign_origin},
+    {"allow_origin", allow_origin},
+    {"attach_file", attach_file},
+    {"open_plain_file", open_plain_file},
+    {NULL, NULL},
 };

@@ -82,27 +82,45 @@ local function close(file)
   file.fd = nil
 end
 
---- Finds a file inside the root, or returns nil. Only a regular file is opened for reading. It is closed
+--- Finds a file inside the folder, or returns nil. Only a regular file is opened for reading. It is closed
 --- automatically if the process is killed.
 ---
 --- O_PATH finds a file without the effects of opening it: a FIFO does not block, and closing the descriptor
 --- releases no lock of SQLite. Unlike a symbolic link, the descriptor cannot change after the check.
-local function open(root, path)
-  local found, err = uv.fs_open(path, O_PATH, 0)
+local function open(folder, name)
+  local root = uv.fs_realpath(folder) -- resolved for each request, because a deployment may change a link
+  if not root then return nil end
+  root = root:gsub("/?$", "/", 1)
+
+  local found, err = uv.fs_open(root .. name, O_PATH, 0)
   descriptors.check(err) -- a lack of descriptors must not become a 404, which a cache would keep
   if not found then return nil end
 
   local file, link = { fd = found }, "/proc/self/fd/" .. found
   io.resources()[file] = close
-  file.stat = is_inside(root, link) and uv.fs_fstat(found)
-  if not file.stat then return close(file) end
-  if file.stat.type ~= "file" then return file end
+  local stat = is_inside(root, link) and uv.fs_fstat(found)
+  if not stat then return close(file) end
+  file.stat = stat
+  if stat.type ~= "file" then return file end
 
   -- Without O_NONBLOCK, another program's lease on the file would block the worker.
   file.fd, err = uv.fs_open(link, uv.constants.O_RDONLY + uv.constants.O_NONBLOCK, 0)
   io.close(found)
   descriptors.check(err)
   return file.fd and file
+end
+
+--- Like `open`, but only for the usual case: a regular file whose name has no symbolic link. Such a name
+--- is the file's real one, so it needs no second check. `stat` has only the fields that `send` reads.
+local function open_plain(folder, name)
+  if name:lower():find(".db", 1, true) then return nil end -- `open` checks whether it belongs to a store
+
+  local fd, size, sec, nsec = core.open_plain_file(folder, name)
+  if not fd then return nil end
+
+  local file = { fd = fd, stat = { type = "file", size = size, mtime = { sec = sec, nsec = nsec } } }
+  io.resources()[file] = close
+  return file
 end
 
 --- Sends the file in chunks, to a caller that cannot take the file itself. Each call returns once the
@@ -181,13 +199,11 @@ function M.route(http, folder)
 
   return function(request, _, from)
     local name = request.params and request.params.rest or request.path
-    local root = uv.fs_realpath(folder) -- resolved for each request, because a deployment may change a link
-    if not root or not is_public(name) then return nil end
-    root = root:gsub("/?$", "/", 1)
+    if not is_public(name) then return nil end
 
     local is_index = name == "" or name:sub(-1) == "/"
     if is_index then name = name .. "index.html" end
-    local file = open(root, root .. name)
+    local file = open_plain(folder, name) or open(folder, name)
     if not file then return nil end
 
     local response

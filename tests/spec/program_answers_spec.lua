@@ -31,6 +31,22 @@ it("an answer may begin with a byte order mark", function()
   equal({ split('\u{feff}{"jsonrpc":"2.0","id":1,"result":2}\r\n', 2) }, { { { id = 1, result = 2 } }, "" })
 end)
 
+it("reading pauses after a full buffer with lines, but not in the middle of a long answer", function()
+  local pauses, on_read = 0, nil
+  local pipe = {
+    read_start = function(_, callback) on_read = callback end,
+    read_stop = function() pauses = pauses + 1 end,
+    is_closing = function() return true end,
+  }
+  local program = { rpc = { filter = answers.new_filter(error) } }
+  require("dozor.program.output").read_lines(program, pipe, "stdout")
+
+  for _ = 1, 3 do on_read(nil, ("x"):rep(65536)) end
+  equal(pauses, 0)
+  on_read(nil, ("x\n"):rep(32768))
+  equal(pauses, 1)
+end)
+
 it("any other line remains", function()
   local output = 'a line\n\n42\n\0\255\n{"id":1,"result":2}\n{"jsonrpc":"2.0","id":1,"method":"m"}\n{"loss":NaN}\nunfinished'
   equal({ split(output) }, { {}, output })

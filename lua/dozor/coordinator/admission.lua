@@ -8,6 +8,7 @@
 
 local core = require "dozor.core"
 local tasks = require "dozor.runtime.tasks"
+local waiting_line = require "dozor.coordinator.waiting_line"
 
 local M = {}
 
@@ -22,27 +23,34 @@ local SLOW_WAKES_MS, WAKE_EVERY_MS = 10000, 10
 ---@field limit integer
 ---@field running integer
 ---@field finished integer
----@field waiting integer
----@field room table a condition that is signalled when more starts may begin
+---@field line dozor.coordinator.WaitingLine
 ---@field is_watched? boolean
 local Gate = {}
 Gate.__index = Gate
 
 ---@return dozor.coordinator.Gate
 local function new_gate(limit)
-  local gate = { usual_limit = limit, limit = limit, running = 0, finished = 0, waiting = 0, room = {} }
+  local gate = { usual_limit = limit, limit = limit, running = 0, finished = 0, line = waiting_line.new() }
   return setmetatable(gate, Gate)
 end
 
 M.for_callers = new_gate(1000)
 M.for_scans = new_gate(500)
 
+--- Lets as many waiting starts begin as the limit allows. They count as running from now on.
+local function admit(gate)
+  while gate.running < gate.limit and not gate.line:is_empty() do
+    gate.running = gate.running + 1
+    gate.line:wake_first()
+  end
+end
+
 local function watch_for_stalls(gate)
-  while gate.waiting > 0 do
+  while not gate.line:is_empty() do
     local before = gate.finished
     tasks.wait({}, STALL_MS)
     if gate.finished == before and gate.running >= gate.limit then gate.limit = 2 * gate.limit end
-    if gate.running < gate.limit then tasks.wake(gate.room) end
+    admit(gate)
   end
 
   gate.limit = gate.usual_limit
@@ -51,21 +59,20 @@ end
 
 --- Waits until another start may begin. Call `leave` when the start has finished.
 function Gate:enter()
-  while self.running >= self.limit do
-    self.waiting = self.waiting + 1
-    if not self.is_watched then tasks.start(watch_for_stalls, self) end
-    self.is_watched = true
-    tasks.wait(self.room)
-    self.waiting = self.waiting - 1
+  if self.running < self.limit then
+    self.running = self.running + 1
+    return
   end
 
-  self.running = self.running + 1
+  if not self.is_watched then tasks.start(watch_for_stalls, self) end
+  self.is_watched = true
+  self.line:wait()
 end
 
 function Gate:leave()
   self.running = self.running - 1
   self.finished = self.finished + 1
-  if self.running < self.limit / 2 then tasks.wake(self.room) end
+  if self.running < self.limit / 2 then admit(self) end
 end
 
 local next_wake_at = 0

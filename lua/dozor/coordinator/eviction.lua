@@ -6,6 +6,11 @@
 --- The first candidate is asked to sleep, on condition that it has not been used since the second candidate's
 --- `used_at`. If it has been used since, it replies with the time of its last use, and returns to the heap
 --- with that time.
+---
+--- At most MAX_SEARCHES starts search for a candidate at once, and the others wait in line. Concurrent
+--- searches advance in step, so without that limit none of a large burst would end before all had made their
+--- attempts. Their requests could also wait behind each other for longer than REPLY_MS, and idle children
+--- would then count as busy.
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
@@ -13,18 +18,24 @@ local coordinator = require "dozor.routing.coordinator"
 local peers = require "dozor.coordinator.peers"
 local process = require "dozor.process"
 local tasks = require "dozor.runtime.tasks"
+local waiting_line = require "dozor.coordinator.waiting_line"
 
 local M = {}
 
 local EXACT_ATTEMPTS = 32 -- after this many candidates, a search accepts any idle child
 local MAX_ATTEMPTS = 256 -- for one search; busy children go to the back, so the next search tries others
+local MAX_SEARCHES = 256
 local REPLY_MS = 1000 -- an idle child replies at once, unless a message has just reached it
 local FIRST_MESSAGE_MS = coordinator.FIRST_MESSAGE_MS
 
+---@class dozor.coordinator.Searches the searches for an idle child of one supervisor
+---@field count integer how many are running
+---@field ended table a condition that is signalled when one of them ends
+---@field line dozor.coordinator.WaitingLine the starts that wait to search
+---@field futile_attempts integer the attempts of the searches that have failed since the last success
+
 local heaps = {} -- a supervisor's name -> its heap, which is built when the limit is first reached
---- A supervisor's name -> { count, ended }: how many searches for an idle child are running, and a condition
---- that is signalled when one of them ends.
-local in_progress = {}
+local in_progress = {} ---@type table<string, dozor.coordinator.Searches> by a supervisor's name
 local woken_at = {} -- a supervisor's name -> when the start of one of its children last began or ended
 
 local function precedes(a, b) return a.used_at < b.used_at or a.used_at == b.used_at and a.key < b.key end
@@ -105,6 +116,8 @@ local function request_sleep(unit, unused_since)
   return reply
 end
 
+---@return boolean has_room
+---@return integer attempts
 local function evict_one(name)
   local heap, busy, attempts, has_room = heap_of(name), {}, 0, false
   while heap[1] and not has_room and attempts < MAX_ATTEMPTS do
@@ -129,7 +142,24 @@ local function evict_one(name)
     unit.used_at = core.now()
     push(heap, unit)
   end
-  return has_room
+  return has_room, attempts
+end
+
+--- Gives the place of a search that has ended to the next start in line. If the failed searches have asked as
+--- many children as there are, all starts in line are refused instead. Otherwise each of those starts would
+--- ask the same children again.
+---@param searches dozor.coordinator.Searches
+local function pass_on(searches, name)
+  local line = searches.line
+  if searches.futile_attempts >= claims.count_units(name) then
+    while not line:is_empty() do
+      line:wake_first(false)
+    end
+  end
+
+  if not line:is_empty() then return line:wake_first(true) end
+  searches.count = searches.count - 1
+  searches.futile_attempts = 0
 end
 
 --- Puts one idle child of the supervisor to sleep, and returns false if there is none. Does not wait for the
@@ -137,16 +167,23 @@ end
 ---@param name string the supervisor
 ---@return boolean
 function M.make_room(name)
-  local searches = in_progress[name] or { count = 0, ended = {} }
+  local searches = in_progress[name]
+    or { count = 0, ended = {}, line = waiting_line.new(), futile_attempts = 0 }
+  in_progress[name] = searches
   if searches.count > 0 and not heap_of(name)[1] then -- other starts have taken all the candidates
     tasks.wait(searches.ended)
     return false
   end
 
-  in_progress[name] = searches
-  searches.count = searches.count + 1
-  local has_room = evict_one(name)
-  searches.count = searches.count - 1
+  if searches.count < MAX_SEARCHES then
+    searches.count = searches.count + 1
+  elseif not searches.line:wait() then
+    return false
+  end
+
+  local has_room, attempts = evict_one(name)
+  searches.futile_attempts = has_room and 0 or searches.futile_attempts + attempts
+  pass_on(searches, name)
 
   if has_room then M.note_start(name) end
   tasks.wake(searches.ended)

@@ -1,0 +1,44 @@
+--- waiting_line.lua - tasks that wait for a limited resource, and are woken one at a time, oldest first. A
+--- condition (runtime/tasks.lua) wakes all its tasks, so n tasks that it admitted a few at a time would be
+--- woken O(n^2) times.
+
+local tasks = require "dozor.runtime.tasks"
+
+local M = {}
+
+---@class dozor.coordinator.WaitingLine
+---@field private waiters table<integer, { condition: table, value: any }>
+---@field private first integer
+---@field private last integer
+local Line = {}
+Line.__index = Line
+
+---@return dozor.coordinator.WaitingLine
+function M.new() return setmetatable({ waiters = {}, first = 1, last = 0 }, Line) end
+
+---@return boolean
+function Line:is_empty() return self.first > self.last end
+
+--- Waits at the end of the line, without a timeout.
+---@return any value the argument of the `wake_first` that has ended the wait
+function Line:wait()
+  local waiter = { condition = {} }
+  self.last = self.last + 1
+  self.waiters[self.last] = waiter
+
+  tasks.wait(waiter.condition)
+  return waiter.value
+end
+
+--- Wakes the task that has waited longest. The line must not be empty.
+---@param value? any
+function Line:wake_first(value)
+  local waiter = self.waiters[self.first]
+  self.waiters[self.first] = nil
+  self.first = self.first + 1
+
+  waiter.value = value
+  tasks.wake(waiter.condition)
+end
+
+return M

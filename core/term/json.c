@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "base/map.h"
 #include "base/utf8.h"
+#include "term/json_plain.h"
 #include "term/read.h"
 
 #define MAX_EXACT    (INT64_C(1) << 53) /* a double represents every integer up to this one */
@@ -20,6 +21,7 @@
 #define ESCAPE_LEN   6                  /* the length of \uXXXX */
 #define MAX_LEVELS   (TERM_MAX_DEPTH - 4)      /* leaves room to nest the value in a message */
 #define PADDING      (YYJSON_PADDING_SIZE + 8) /* the NULs after a text, for yyjson and find_string_stop */
+#define SHORT_TEXT   4096u                     /* see needs_preparing */
 #define MIB          (1u << 20)
 /* A Lua table takes 64 to 112 bytes, and only 2 to 5 bytes of JSON. This many allow a list of [1,2]. */
 #define TABLES_PER_MIB 180000u
@@ -81,6 +83,19 @@ static char *prepare_string(char *at)
         else if (first != NO_SURROGATE)
             memcpy(at + 2, "fffd", 4);
     }
+}
+
+/* False for a short text that has no escape, and too few brackets to pass a limit. A longer text probably has
+ * many brackets, so they are not counted. */
+static bool needs_preparing(const struct reader *r, const char *text, size_t len)
+{
+    if (len > SHORT_TEXT || memchr(text, '\\', len))
+        return true;
+
+    uint16_t brackets = 0;
+    for (size_t i = 0; i < len; i++)
+        brackets += text[i] == '[' || text[i] == '{';
+    return brackets > r->max_depth;
 }
 
 /* Prepares the strings, and checks the depth and the number of tables, which yyjson does not limit. Stops at
@@ -214,7 +229,7 @@ static int parse(struct reader *r, const char *text, size_t len)
     if (memcmp(copy, UTF8_MARK, strlen(UTF8_MARK)) == 0)
         memset(copy, ' ', strlen(UTF8_MARK));
 
-    int err = prepare(r, copy);
+    int err = needs_preparing(r, copy, len) ? prepare(r, copy) : OK;
     err = err ? err : parse_in_place(r, copy, len);
     mem_free(copy);
     return err;
@@ -276,22 +291,13 @@ static inline bool is_plain_ascii(char c)
     return (signed char)c >= 0x20 && c != '"' && c != '\\';
 }
 
-/* True if the eight bytes at `s` are all plain ASCII. Each subtraction sets a high bit only if it borrows. */
-static inline bool is_plain_word(const char *s)
-{
-    const uint64_t ones = 0x0101010101010101u;
-    uint64_t w;
-    memcpy(&w, s, sizeof w);
-    return !((w | (w - ' ' * ones) | ((w ^ '"' * ones) - ones) | ((w ^ '\\' * ones) - ones)) & 0x80 * ones);
-}
-
 /* Appends the longest prefix that is valid UTF-8 and needs no escapes, and returns its end. `out` must have room
  * for the whole string. */
 static inline const char *copy_plain(struct buf *out, const char *s, const char *end)
 {
     uint8_t *to = out->data + out->len;
     for (;;) {
-        for (; end - s >= 8 && is_plain_word(s); s += 8, to += 8)
+        for (; end - s >= 8 && !json_plain_mark_others(s); s += 8, to += 8)
             memcpy(to, s, 8);
         while (s < end && is_plain_ascii(*s))
             *to++ = (uint8_t)*s++;
@@ -359,13 +365,18 @@ static int write_float(struct buf *out, double v)
 
 static int write_next(struct buf *out, struct read *r, const struct json_clash *clash);
 
+static inline int write_item(struct buf *out, struct read *r, const struct json_clash *clash)
+{
+    return json_plain_copy_short(out, r) ? OK : write_next(out, r, clash);
+}
+
 static int write_list(struct buf *out, struct read *r, uint32_t count, const struct json_clash *clash)
 {
     int err = put(out, '[');
     for (uint32_t i = 0; i < count && !err; i++) {
         if (i > 0)
             err = put(out, ',');
-        err = err ? err : write_next(out, r, clash);
+        err = err ? err : write_item(out, r, clash);
     }
     return err ? err : put(out, ']');
 }
@@ -458,39 +469,51 @@ static int write_sparse(struct buf *out, struct read *r, uint32_t count, uint32_
     return err ? err : put(out, ']');
 }
 
+/* The keys of the map that is being written. */
+struct keys {
+    struct read entries;
+    uint32_t count;
+    bool may_clash;    /* find_clash has yet to run */
+    bool has_brackets; /* see write_key */
+};
+
+static int write_checked_key(struct buf *out, struct read *r, struct keys *keys,
+                             const struct json_clash *clash)
+{
+    const uint8_t *key_at = r->at;
+    struct value key;
+    int err = read_next(r, &key);
+    if (err || is_string(&key))
+        return err ? err : json_write_string(out, key.as.str.bytes, key.as.str.len);
+
+    /* Strings cannot clash with each other, so most maps are never searched. */
+    err = keys->may_clash ? find_clash(keys->entries, keys->count, clash->key) : OK;
+    keys->may_clash = false;
+    if (err == ERR_EXIST && clash->uses_brackets) {
+        keys->has_brackets = true;
+        err = OK;
+    }
+
+    r->at = key_at;
+    return err ? err : write_key(out, r, keys->has_brackets);
+}
+
 static int write_map(struct buf *out, struct read *r, uint32_t count, const struct json_clash *clash)
 {
     uint32_t length = 0;
-    bool may_clash = !has_integer_keys(*r, count, &length);
+    struct keys keys = {.entries = *r, .count = count, .may_clash = !has_integer_keys(*r, count, &length)};
     if (length > 0)
         return write_sparse(out, r, count, length, clash);
 
-    const struct read entries = *r;
-    bool has_brackets = false;
     int err = put(out, '{');
     for (uint32_t i = 0; i < count && !err; i++) {
-        const uint8_t *key_at = r->at;
-        struct value key;
         if (i > 0)
             err = put(out, ',');
-        err = err ? err : read_next(r, &key);
-
-        if (!err && is_string(&key)) {
-            err = json_write_string(out, key.as.str.bytes, key.as.str.len);
-        } else if (!err) {
-            /* Strings cannot clash with each other, so most maps are never searched. */
-            err = may_clash ? find_clash(entries, count, clash->key) : OK;
-            may_clash = false;
-            if (err == ERR_EXIST && clash->uses_brackets) {
-                has_brackets = true;
-                err = OK;
-            }
-            r->at = key_at;
-            err = err ? err : write_key(out, r, has_brackets);
-        }
+        if (!err && !json_plain_copy_short(out, r))
+            err = write_checked_key(out, r, &keys, clash);
 
         err = err ? err : put(out, ':');
-        err = err ? err : write_next(out, r, clash);
+        err = err ? err : write_item(out, r, clash);
     }
     return err ? err : put(out, '}');
 }

@@ -7,6 +7,7 @@
 #include "term/json.h"
 #include "term/read.h"
 #include "seed.h"
+#include "strings.h"
 
 static int convert(const char *text, size_t len, struct buf *out, size_t *at)
 {
@@ -131,6 +132,42 @@ static void mutated_and_truncated_input_is_parsed_safely(void **state)
     }
 }
 
+/* Builds [{s: s}, s, ...], and the text that json_write_string gives for it. */
+static void build_strings(uint64_t *seed, struct build *b, struct buf *expected)
+{
+    const uint32_t pairs = 1 + hash_random(seed) % 8;
+    build_array(b, 2 * pairs);
+    for (uint32_t i = 0; i < 3 * pairs; i++) {
+        static const char *const before[] = {",{", ":", "},"};
+        char s[RANDOM_STRING_MAX];
+        size_t len = random_string(seed, s);
+        if (i % 3 == 0)
+            build_map(b, 1);
+        build_string(b, s, len);
+        assert_int_equal(buf_printf(expected, "%s", i == 0 ? "[{" : before[i % 3]), 0);
+        assert_int_equal(json_write_string(expected, s, len), 0);
+    }
+    assert_int_equal(buf_append_u8(expected, ']'), 0);
+}
+
+static void strings_inside_a_value_are_written_as_they_are_alone(void **state)
+{
+    (void)state;
+    uint64_t seed = test_seed(2);
+    for (int round = 0; round < 25000; round++) {
+        struct build b = BUILD_EMPTY;
+        struct buf expected = {}, out = {};
+        build_strings(&seed, &b, &expected);
+
+        assert_int_equal(json_write(&out, b.buf->data, b.buf->len), 0);
+        assert_int_equal(out.len, expected.len);
+        assert_memory_equal(out.data, expected.data, out.len);
+        build_fini(&b);
+        buf_fini(&expected);
+        buf_fini(&out);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -139,6 +176,7 @@ int main(void)
         cmocka_unit_test(invalid_json_is_rejected_with_its_position),
         cmocka_unit_test(nesting_has_a_limit),
         cmocka_unit_test(mutated_and_truncated_input_is_parsed_safely),
+        cmocka_unit_test(strings_inside_a_value_are_written_as_they_are_alone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

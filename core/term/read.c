@@ -177,10 +177,6 @@ static const uint8_t *tagged(uint8_t tag, const uint8_t *p, const uint8_t *end, 
         return float64(p, end, v);
     case 0xcc: /* these are frequent, and a constant width makes each a single load */
         return unsigned_int(p, end, v, 1);
-    case 0xcd:
-        return unsigned_int(p, end, v, 2);
-    case 0xce:
-        return unsigned_int(p, end, v, 4);
     case 0xcf:
         return unsigned_int(p, end, v, 8);
     case 0xd0:
@@ -220,6 +216,10 @@ static inline const uint8_t *parse(const uint8_t *p, const uint8_t *end, struct 
         v->as.integer = (int8_t)tag;
         return p;
     }
+    if (tag == 0xce) /* ids and counters are common, so they skip the call of `tagged` */
+        return unsigned_int(p, end, v, 4);
+    if (tag == 0xcd)
+        return unsigned_int(p, end, v, 2);
     if (tag >= 0xc0)
         return tagged(tag, p, end, v);
     if (tag >= 0xa0)

@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/utf8.h"
 #include "term/json.h"
+#include "term/json_plain.h"
 
 #define MAX_LEVELS   (3 * TERM_MAX_DEPTH + 1) /* "$pairs" turns one level into three */
 #define INTEGER_TEXT 21
@@ -126,35 +127,60 @@ static int write_number(struct buf *out, double v)
     return isfinite(v) ? buf_append(out, text, len) : buf_printf(out, "{\"$number\":\"%s\"}", text);
 }
 
+#define FALSE_TAG 0xc2
+#define TRUE_TAG  0xc3
+
+/* Like state_json_write, but a short string or a boolean costs no call. */
+static inline int write_item(struct buf *out, struct read *r)
+{
+    if (json_plain_copy_short(out, r))
+        return OK;
+    if (r->at == r->end || (*r->at != FALSE_TAG && *r->at != TRUE_TAG))
+        return state_json_write(out, r);
+    return *r->at++ == TRUE_TAG ? put(out, "true") : put(out, "false");
+}
+
 static int write_list(struct buf *out, struct read *r, uint32_t count)
 {
     bool is_first = true;
     int err = put(out, "[");
     for (uint32_t i = 0; i < count && !err; i++) {
         err = put_separator(out, &is_first);
-        err = err ? err : state_json_write(out, r);
+        err = err ? err : write_item(out, r);
     }
     return err ? err : put(out, "]");
+}
+
+/* Writes the next key in quotes. Returns ERR_FORMAT, and changes nothing, if it is reserved or is not text. */
+static int write_key(struct buf *out, struct read *r)
+{
+    bool may_be_reserved = r->end - r->at > 1 && r->at[1] == '$'; /* a short string follows its tag */
+    if (!may_be_reserved && json_plain_copy_short(out, r))
+        return OK;
+
+    struct read rest = *r;
+    struct value key;
+    if (read_next(&rest, &key) || !is_string(&key) || is_reserved(&key))
+        return ERR_FORMAT;
+
+    int err = write_text(out, key.as.str.bytes, key.as.str.len);
+    if (!err)
+        *r = rest;
+    return err;
 }
 
 /* Writes the next key as the name of a member. Returns ERR_FORMAT, and changes nothing, if the key is not a
  * plain string. */
 static int write_name(struct buf *out, struct read *r, bool *is_first)
 {
-    struct read rest = *r;
-    struct value key;
-    if (read_next(&rest, &key) || !is_string(&key) || is_reserved(&key))
-        return ERR_FORMAT;
-
     size_t begin = out->len;
     int err = *is_first ? OK : put(out, ",");
-    err = err ? err : write_text(out, key.as.str.bytes, key.as.str.len);
+    err = err ? err : write_key(out, r);
     if (err) {
         out->len = begin;
         return err;
     }
 
-    *r = rest;
     *is_first = false;
     return put(out, ":");
 }
@@ -171,7 +197,7 @@ static int write_map(struct buf *out, struct read *r, uint32_t count)
     for (uint32_t i = 0; i < count && !err; i++) {
         err = write_name(out, r, &is_first);
         if (err != ERR_FORMAT) {
-            err = err ? err : state_json_write(out, r);
+            err = err ? err : write_item(out, r);
         } else {
             err = put(&pairs, pairs.len ? "," : "\"$pairs\":[");
             err = err ? err : write_list(&pairs, r, 2);

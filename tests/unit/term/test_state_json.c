@@ -5,6 +5,8 @@
 #include <string.h>
 #include "base/err.h"
 #include "term/state_json.h"
+#include "seed.h"
+#include "strings.h"
 
 /* Reads the text, and writes the value to `out` again. */
 static int convert(const char *text, struct buf *out)
@@ -134,6 +136,72 @@ static void only_extreme_numbers_count_with_their_zeros(void **state)
     assert_in_range(size_of_number(-1e308), 310, 318);
 }
 
+/* With `is_wide`, the string gets a header of two bytes, which the writer's fast path does not recognise. */
+static void add_string(uint64_t *seed, struct build *b, bool is_wide)
+{
+    char s[RANDOM_STRING_MAX];
+    size_t len = random_string(seed, s);
+    if (!is_wide) {
+        build_string(b, s, len);
+        return;
+    }
+
+    build_raw(b, (const uint8_t[]){0xd9, (uint8_t)len}, 2);
+    build_raw(b, (const uint8_t *)s, len);
+}
+
+static void add_value(uint64_t *seed, struct build *b, bool is_wide, int depth)
+{
+    enum { MAP, LIST, BOOLEAN, NUMBER, KINDS = 8 };
+    uint32_t kind = hash_random(seed) % (depth == 0 ? BOOLEAN : KINDS);
+    uint32_t count = depth < 3 ? hash_random(seed) % 6 : 0;
+    if (kind == MAP)
+        build_map(b, count);
+    else if (kind == LIST)
+        build_array(b, count);
+    else if (kind == BOOLEAN)
+        build_bool(b, hash_random(seed) % 2);
+    else if (kind == NUMBER)
+        build_number(b, (double)(hash_random(seed) % 300));
+    else
+        add_string(seed, b, is_wide);
+
+    for (uint32_t i = 0; kind <= LIST && i < count; i++) {
+        if (kind == MAP)
+            add_string(seed, b, is_wide);
+        add_value(seed, b, is_wide, depth + 1);
+    }
+}
+
+static struct buf json_of_random_value(uint64_t seed, bool is_wide)
+{
+    struct build b = BUILD_EMPTY;
+    struct buf out = {};
+    struct read r;
+    add_value(&seed, &b, is_wide, 0);
+
+    read_init(&r, b.buf->data, b.buf->len);
+    assert_int_equal(state_json_write(&out, &r), 0);
+    assert_true(read_at_end(&r));
+    build_fini(&b);
+    return out;
+}
+
+static void short_strings_are_stored_as_the_general_path_stores_them(void **state)
+{
+    (void)state;
+    uint64_t seeds = test_seed(1);
+    check_round("[true,false,{\"a\":false,\"b\":true}]", "[true,false,{\"a\":false,\"b\":true}]");
+    for (int round = 0; round < 25000; round++) {
+        uint64_t seed = hash_random(&seeds);
+        struct buf fast = json_of_random_value(seed, false), general = json_of_random_value(seed, true);
+        assert_int_equal(fast.len, general.len);
+        assert_memory_equal(fast.data, general.data, fast.len);
+        buf_fini(&fast);
+        buf_fini(&general);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -143,6 +211,7 @@ int main(void)
         cmocka_unit_test(pairs_may_change_the_length_of_a_header),
         cmocka_unit_test(only_extreme_numbers_count_with_their_zeros),
         cmocka_unit_test(the_deepest_value_fits_even_with_a_wrapper_at_every_level),
+        cmocka_unit_test(short_strings_are_stored_as_the_general_path_stores_them),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

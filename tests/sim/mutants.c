@@ -205,8 +205,8 @@ static const struct replacement {
     {"group_rejected_output", "dozor.durable.commit", "group.state = \"rejected\"",
      "group.state = \"rejected\" core.flush_sealed()"},
     /* A save that is repeated after a lost acknowledgement inserts its messages again. */
-    {"queue_repeated_save", "dozor.store.sqlite.engine", "== 0 then return is_repeat(self, save) end",
-     "== 0 and not is_repeat(self, save) then return false end"},
+    {"queue_repeated_save", "dozor.store.sqlite.engine", "save)) then return is_repeat(self, save) end",
+     "save) or is_repeat(self, save)) then return false end"},
     /* The save of a turn does not delete the message that the turn has handled. */
     {"queue_kept_message", "dozor.store.sqlite.engine", "change(self, \"delete_message\", key, handled[i])",
      ""},

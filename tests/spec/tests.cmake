@@ -83,6 +83,7 @@ dz_simulated_spec(start_shared LABELS release_only COST 50 OPTIONS --store memor
 
 dz_spec(sqlite_index LABELS first_tier OPTIONS --store memory)
 dz_spec(sqlite_tokens LABELS first_tier OPTIONS --store memory)
+dz_spec(sqlite_saves LABELS first_tier OPTIONS --store memory)
 dz_test(spec/store LABELS release_only COST 100 COMMAND bash ${specs}/store.sh ${dozor})
 dz_test(spec/store_postgres LABELS release_only COST 100 COMMAND ${with_postgres} bash ${specs}/store.sh ${dozor})
 

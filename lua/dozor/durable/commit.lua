@@ -82,10 +82,12 @@ local function commit_alone(activation, must_save, sent, requests)
     if not save(activation, requests, sent, nil, trace and { trace }) then core.exit_as "superseded" end
   end
 
-  local time
-  repeat
-    time = flush_outgoing() -- it returns nothing after it has waited for a full link to another node
-  until time
+  -- It returns nothing after it has waited for a full link to another node. The first call is outside the
+  -- loop, because LuaJIT abandons a trace that enters a loop and leaves it at once.
+  local time = flush_outgoing()
+  while not time do
+    time = flush_outgoing()
+  end
   if activation.idle_ms then activation.used_at = time end
 end
 

@@ -78,6 +78,21 @@ static int store(lua_State *L)
     return 0;
 }
 
+/* field(table, name) -> like rawget, but with tab_field */
+static int field(lua_State *L)
+{
+    stack_push(L, tab_field(tabV(L->base), strV(L->base + 1)));
+    return 1;
+}
+
+/* padded(string) -> the string, with the bytes that follow it up to a multiple of four */
+static int padded(lua_State *L)
+{
+    const GCstr *s = strV(L->base);
+    lua_pushlstring(L, strdata(s), (s->len + 3) & ~3u);
+    return 1;
+}
+
 /* --- memory --- */
 
 /* live_bytes() -> the collector's estimate of the live heap, or nothing during a cycle */
@@ -271,8 +286,11 @@ static int run_script(lua_State *L)
                                       {"is_at_pointer", is_at_pointer},
                                       {"has_globals", has_globals},
                                       {"store", store},
+                                      {"field", field},
+                                      {"padded", padded},
                                       {"constructors_collect", constructors_collect},
                                       {"live_bytes", live_bytes},
+                                      {"is_stopped", is_stopped},
                                       {"is_listed", is_listed},
                                       {"is_owner", is_owner},
                                       {"as_process", as_process},

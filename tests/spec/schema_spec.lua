@@ -129,3 +129,29 @@ describe("the length of a string", function()
     end
   end)
 end)
+
+describe("the limits of a number", function()
+  local HOLDS = {
+    minimum = function(order) return order >= 0 end,
+    maximum = function(order) return order <= 0 end,
+    exclusiveMinimum = function(order) return order > 0 end,
+    exclusiveMaximum = function(order) return order < 0 end,
+  }
+
+  local function check_all(value, limit, order)
+    for keyword, holds in pairs(HOLDS) do
+      local is_valid = dozor.validate({ value }, { items = { [keyword] = limit } }) or false
+      equal({ tostring(value), keyword, is_valid }, { tostring(value), keyword, holds(order) })
+    end
+  end
+
+  it("are exact for random numbers, and for 64-bit integers that round to the limit", function()
+    math.randomseed(require "support.seed"(1))
+    for _ = 1, 300 do
+      local limit, offset = math.random(-2 ^ 20, 2 ^ 20) * 2 ^ math.random(0, 42), math.random(-2, 2)
+      check_all(ffi.cast("int64_t", limit) + offset, limit, offset)
+      if limit > 2 then check_all(ffi.cast("uint64_t", 2 * limit) + offset, 2 * limit, offset) end
+      check_all(limit / 2 ^ 30 + offset / 4, limit / 2 ^ 30, offset)
+    end
+  end)
+end)

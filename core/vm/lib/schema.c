@@ -11,6 +11,7 @@
 
 #define MAX_INTEGER  9007199254740991.0 /* larger integers may have been rounded (RFC 7493, section 2.2) */
 #define MAX_ID_BYTES 255u               /* as in is_id of runtime/path.lua */
+#define SHORT_STRING 64u                /* utf8_count is faster than is_ascii for a longer one */
 
 /* JSON's types. A value is never of the kind INTEGER, which only a rule can name. */
 enum kind { ARRAY, BOOLEAN, INTEGER, NONE, NUMBER, OBJECT, STRING, FOREIGN };
@@ -34,7 +35,7 @@ struct check {
 };
 
 /* The functions named *_fault return NULL for a valid value, and otherwise a fault: see _meta/core.lua. */
-static const char *value_fault(struct check *c, tvalue rule, tvalue v);
+[[gnu::always_inline]] static inline const char *value_fault(struct check *c, tvalue rule, tvalue v);
 
 static tvalue get(const struct check *c, const GCtab *t, tvalue key)
 {
@@ -43,41 +44,81 @@ static tvalue get(const struct check *c, const GCtab *t, tvalue key)
 
 static enum kind table_kind(const struct check *c, const struct rule *r, const GCtab *t, uint32_t *count)
 {
+    uint32_t names = 0, others = 0;
+    for (const Node *n = tab_nodes(t), *last = n + t->hmask; n <= last; n++) {
+        names += !tvisnil(&n->val) & tvisstr(&n->key);
+        others += !tvisnil(&n->val) & !tvisstr(&n->key);
+    }
+    if (names && !others && !t->asize) /* the usual record needs no second walk */
+        return OBJECT;
+
     struct tab_size size = tab_measure(t);
     *count = size.entries;
     if (size.entries == 0)
         return vm_is_list(vm_state(c->L), t) || (r->expects_list && !c->is_json) ? ARRAY : OBJECT;
     if (size.only_indices)
         return size.largest == size.entries ? ARRAY : FOREIGN;
-
-    uint32_t names = 0;
-    for (const Node *n = tab_nodes(t), *last = n + t->hmask; n <= last; n++)
-        names += !tvisnil(&n->val) && tvisstr(&n->key);
     return names == size.entries ? OBJECT : FOREIGN;
 }
 
-/* A long double represents every double and every 64-bit integer exactly. */
-static const char *number_fault(const struct check *c, const struct rule *r, long double n, bool is_boxed)
+static inline bool is_exact_integer(double n)
 {
-    double rounded = (double)n;
-    bool is_integer = is_boxed || (fabs(rounded) <= MAX_INTEGER && rounded == (double)(int64_t)rounded);
-    if (!r->allows[NUMBER] && !(r->allows[INTEGER] && is_integer))
-        return "type";
-    if (r->allowed && (rounded != n || get(c, r->allowed, tvalue_of_number(rounded)) == TVALUE_NIL))
-        return "enum";
-    if (!isfinite(rounded))
-        return "infinite";
-
-    if (n < r->minimum || n > r->maximum)
-        return n < r->minimum ? "minimum" : "maximum";
-    if (n <= r->above || n >= r->below)
-        return n <= r->above ? "exclusiveMinimum" : "exclusiveMaximum";
-    return NULL;
+    return fabs(n) <= MAX_INTEGER && n == (double)(int64_t)n;
 }
 
-static const char *string_fault(const struct rule *r, const GCstr *s)
+/* True if `n` + `excess` is less than the limit. For a 64-bit integer, `n` is the nearest double, and `excess` is
+ * what the rounding has lost. For any other number, `excess` is 0. */
+static inline bool is_below(double n, int excess, double limit)
 {
-    size_t length = utf8_count((const uint8_t *)strdata(s), s->len);
+    return n < limit || (n == limit && excess < 0);
+}
+
+static inline bool is_above(double n, int excess, double limit)
+{
+    return n > limit || (n == limit && excess > 0);
+}
+
+static inline const char *number_fault(const struct check *c, const struct rule *r, double n, bool is_boxed,
+                                       int excess)
+{
+    if (!r->allows[NUMBER] && !(r->allows[INTEGER] && (is_boxed || is_exact_integer(n))))
+        return "type";
+    if (r->allowed && (excess || get(c, r->allowed, tvalue_of_number(n)) == TVALUE_NIL))
+        return "enum";
+    if (!isfinite(n))
+        return "infinite";
+
+    if (is_below(n, excess, r->minimum))
+        return "minimum";
+    if (is_above(n, excess, r->maximum))
+        return "maximum";
+    if (!is_above(n, excess, r->above))
+        return "exclusiveMinimum";
+    return is_below(n, excess, r->below) ? NULL : "exclusiveMaximum";
+}
+
+/* A long double represents every double and every 64-bit integer exactly. */
+static const char *boxed_fault(const struct check *c, const struct rule *r, struct boxed boxed)
+{
+    long double n = boxed.is_signed ? (long double)(int64_t)boxed.bits : boxed.bits;
+    return number_fault(c, r, (double)n, true, (int)(n - (double)n));
+}
+
+/* LuaJIT pads a string with NULs to a multiple of four bytes, so no loop over single bytes is needed. */
+static inline bool is_ascii(const GCstr *s)
+{
+    for (uint32_t at = 0, word; at < s->len; at += sizeof word) {
+        memcpy(&word, strdata(s) + at, sizeof word);
+        if (word & 0x80808080u)
+            return false;
+    }
+    return true;
+}
+
+static inline const char *string_fault(const struct rule *r, const GCstr *s)
+{
+    size_t length =
+        s->len <= SHORT_STRING && is_ascii(s) ? s->len : utf8_count((const uint8_t *)strdata(s), s->len);
     if (length == SIZE_MAX)
         return "utf8";
     if (r->is_id && (s->len == 0 || s->len > MAX_ID_BYTES || memchr(strdata(s), 0, s->len)))
@@ -107,10 +148,13 @@ static const char *array_fault(struct check *c, const struct rule *r, const GCta
  * same error. */
 static const char *object_fault(struct check *c, const struct rule *r, const GCtab *t)
 {
-    tvalue index, first_rule = TVALUE_NIL;
-    for (uint32_t at = 0; r->required && tab_next(r->required, &at, &index, &c->key);)
-        if (get(c, t, c->key) == TVALUE_NIL)
+    tvalue index, required, first_rule = TVALUE_NIL;
+    for (uint32_t at = 0; r->required && tab_next(r->required, &at, &index, &required);) {
+        if (tab_field(t, tvalue_address(required)) == TVALUE_NIL) {
+            c->key = required;
             return "required";
+        }
+    }
 
     GCstr *first = NULL;
     for (const Node *n = tab_nodes(t), *last = n + t->hmask; n <= last; n++) {
@@ -118,8 +162,8 @@ static const char *object_fault(struct check *c, const struct rule *r, const GCt
             continue;
 
         GCstr *name = strV(&n->key);
-        const TValue *named = r->properties ? lj_tab_getstr((GCtab *)(uintptr_t)r->properties, name) : NULL;
-        tvalue rule = named && !tvisnil(named) ? named->u64 : r->others;
+        tvalue named = r->properties ? tab_field(r->properties, name) : TVALUE_NIL;
+        tvalue rule = named != TVALUE_NIL ? named : r->others;
         if ((!first || lj_str_cmp(name, first) < 0) && value_fault(c, rule, n->val.u64)) {
             first = name;
             first_rule = rule;
@@ -131,39 +175,46 @@ static const char *object_fault(struct check *c, const struct rule *r, const GCt
     return first ? "properties" : NULL;
 }
 
-static const char *value_fault(struct check *c, tvalue rule, tvalue v)
+static inline const char *kind_fault(const struct check *c, const struct rule *r, enum kind kind, tvalue v)
+{
+    if (kind == FOREIGN || !r->allows[kind])
+        return kind == FOREIGN ? "foreign" : "type";
+    return r->allowed && get(c, r->allowed, v) == TVALUE_NIL ? "enum" : NULL;
+}
+
+static const char *table_fault(struct check *c, const struct rule *r, const GCtab *t)
+{
+    uint32_t count = 0;
+    enum kind kind = table_kind(c, r, t, &count);
+    const char *fault = kind_fault(c, r, kind, tvalue_of_table(t));
+    if (fault)
+        return fault;
+    return kind == ARRAY ? array_fault(c, r, t, count) : object_fault(c, r, t);
+}
+
+/* This is inlined into the loops over a table, so that only a table costs a call. */
+static inline const char *value_fault(struct check *c, tvalue rule, tvalue v)
 {
     if (tvalue_type(rule) != T_TABLE)
         return tvalue_type(rule) == T_FALSE ? "forbidden" : NULL;
     const struct rule *r = uddata(udataV(lj_tab_getint((GCtab *)(uintptr_t)tvalue_address(rule), 1)));
 
-    uint32_t type = tvalue_type(v), count = 0;
+    uint32_t type = tvalue_type(v);
+    if (type == T_STRING) {
+        const char *fault = kind_fault(c, r, STRING, v);
+        return fault ? fault : string_fault(r, tvalue_address(v));
+    }
     if (type <= T_NUMBER_MAX)
-        return number_fault(c, r, tvalue_number(v), false);
+        return number_fault(c, r, tvalue_number(v), false, 0);
+    if (type == T_TABLE)
+        return table_fault(c, r, tvalue_address(v));
+    if (type == T_TRUE || type == T_FALSE)
+        return kind_fault(c, r, BOOLEAN, v);
+    if (type == T_NIL || v == c->null)
+        return kind_fault(c, r, NONE, c->null);
+
     struct boxed boxed = type == T_CDATA ? cdata_integer(c->L, tvalue_address(v)) : (struct boxed){0};
-    if (boxed.is_boxed)
-        return number_fault(c, r, boxed.is_signed ? (long double)(int64_t)boxed.bits : boxed.bits, true);
-
-    enum kind kind = FOREIGN;
-    if (type == T_STRING)
-        kind = STRING;
-    else if (type == T_TABLE)
-        kind = table_kind(c, r, tvalue_address(v), &count);
-    else if (type == T_TRUE || type == T_FALSE)
-        kind = BOOLEAN;
-    else if (type == T_NIL || v == c->null)
-        kind = NONE;
-
-    if (kind == FOREIGN || !r->allows[kind])
-        return kind == FOREIGN ? "foreign" : "type";
-    if (r->allowed && get(c, r->allowed, kind == NONE ? c->null : v) == TVALUE_NIL)
-        return "enum";
-
-    if (kind == STRING)
-        return string_fault(r, tvalue_address(v));
-    if (kind == ARRAY)
-        return array_fault(c, r, tvalue_address(v), count);
-    return kind == OBJECT ? object_fault(c, r, tvalue_address(v)) : NULL;
+    return boxed.is_boxed ? boxed_fault(c, r, boxed) : "foreign";
 }
 
 /* schema_fault(rule, value, is_json) -> nothing, or the fault and the two values of struct check */

@@ -97,6 +97,15 @@ static inline const Node *tab_nodes(const GCtab *t)
     return noderef(t->node);
 }
 
+/* Returns t[key] for a string, like lj_tab_getstr but without a call. */
+static inline tvalue tab_field(const GCtab *t, const GCstr *key)
+{
+    for (const Node *n = hashstr(t, key); n; n = nextnode(n))
+        if (n->key.u64 == tvalue_of_string(key))
+            return n->val.u64;
+    return TVALUE_NIL;
+}
+
 /* Returns t[index], which must be a table. */
 static inline GCtab *tab_inner(const GCtab *t, int32_t index)
 {

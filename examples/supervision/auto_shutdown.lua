@@ -27,7 +27,7 @@ end
 --- Waits for the supervisor to exit, and prints the reason.
 local function await_end(sup, name)
   local ref = dozor.monitor(sup)
-  local down = dozor.receive(5000, function(msg) return msg.ref == ref end)
+  local down = dozor.receive(5000, { ref = ref })
   print(("%s has ended: %s"):format(name, down.reason))
 end
 

@@ -28,7 +28,7 @@ while true do
   if ok then
     print "the shop is open" -- add any run-time children here
     local ref = dozor.monitor(result)
-    local down = dozor.receive("infinity", function(msg) return type(msg) == "table" and msg.ref == ref end)
+    local down = dozor.receive("infinity", { ref = ref })
     local has_failed = down.reason == "killed" or down.reason.code == "max_restarts_exceeded"
     if not has_failed then break end -- it was stopped on purpose
   else

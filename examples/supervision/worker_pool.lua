@@ -30,7 +30,7 @@ local pool = dozor.supervisor.start {
 
 --- Waits for the result of the task with this id. Workers may finish in any order.
 local function await(id)
-  local answer = dozor.receive(5000, function(msg) return msg.done == id end)
+  local answer = dozor.receive(5000, { done = id })
   print(("task %d: %d (%s)"):format(id, answer.result, answer.pool))
 end
 

@@ -16,7 +16,6 @@ local sup = dozor.supervisor.start {
 }
 
 local function is_tick(msg) return msg == "tick" end
-local function is_event(msg) return type(msg) == "table" and msg.type == "bus" end
 
 bus.subscribe("bus", "orders.*")
 local timer = timers.every("timers", 10, "tick")
@@ -25,7 +24,7 @@ for order = 1, 3 do
   dozor.receive(5000, is_tick)
   if limiter.acquire("limiter", "customer 7").allowed then
     bus.publish("bus", "orders.new", order)
-    local event = dozor.receive(5000, is_event)
+    local event = dozor.receive(5000, { type = "bus" })
     print(("%s: order %d"):format(event.topic, event.data))
   else
     print(("order %d is refused: the customer has used up a burst of 2"):format(order))

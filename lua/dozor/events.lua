@@ -47,7 +47,7 @@ local function handle(handler, event)
 end
 
 --- Matches the subscriber's "ready" call, which may be preceded by events in the mailbox.
-local function is_call(msg) return type(msg) == "table" and msg.type == "call" end
+local CALL = { type = "call" }
 
 --- The body of the hidden process. It ends with the subscriber, unless the subscriber is the script and
 --- returns normally. The unsubscribe function is in the same Lua state, and shares the table `sub`.
@@ -55,7 +55,7 @@ local function run(sub, handler, filter)
   core.begin_subscription(sub.subscriber)
   core_request.call(core.events(), core_request.SUBSCRIBE, filter)
   local watch = process.monitor(sub.subscriber)
-  local call = process.receive("infinity", is_call)
+  local call = process.receive("infinity", CALL)
   process.reply(call.from, true)
 
   while sub.active do
@@ -157,10 +157,10 @@ function M.on_shutdown(fn)
 
   local hook = spawn.hidden(function()
     core_request.call(core.system(), core_request.ON_SHUTDOWN, nil, "infinity")
-    local call = process.receive("infinity", is_call)
+    local call = process.receive("infinity", CALL)
     process.reply(call.from, true)
 
-    process.receive("infinity", function(msg) return type(msg) == "table" and msg.type == "shutdown" end)
+    process.receive("infinity", { type = "shutdown" })
     fn()
   end)
 

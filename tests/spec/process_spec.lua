@@ -436,6 +436,72 @@ describe("receive", function()
     equal({ dozor.receive(0), dozor.receive(0), dozor.receive(0) }, { 1, 2, 4 })
   end)
 
+  it("with a table of fields returns the oldest table that has them, and leaves the others", function()
+    local others = { "now", 5, { tag = "later", note = "now" }, { tag = "now", n = 1 }, { { tag = "now", n = 2 } } }
+    for _, msg in ipairs(others) do dozor.send(dozor.self(), msg) end
+    for i = 1, 2 do dozor.send(dozor.self(), { tag = "now", n = 2, order = i }) end
+
+    for i = 1, 2 do equal(dozor.receive(0, { tag = "now", n = 2 }).order, i) end
+    equal({ dozor.receive(10, { tag = "now", n = 2 }) }, { nil, "timeout" })
+    equal(dozor.receive(0, {}), table.remove(others, 3))
+    for _, msg in ipairs(others) do equal(dozor.receive(0), msg) end
+  end)
+
+  it("with a table of fields finds a timer's message, a cast, a call and a down", function()
+    local me = dozor.self()
+    local pid = dozor.spawn(function()
+      dozor.cast(me, { tag = "cast" })
+      dozor.call(me, "question")
+    end)
+    local ref = dozor.monitor(pid)
+    dozor.send_after(1, me, { tag = "timer" })
+
+    equal(dozor.receive("infinity", { tag = "timer" }), { tag = "timer" })
+    dozor.reply(dozor.receive("infinity", { type = "call" }).from, true)
+    equal(dozor.receive("infinity", { type = "down", ref = ref }).pid, pid)
+    equal(dozor.receive(0, { tag = "cast" }), { tag = "cast" })
+  end)
+
+  it("with a table of fields agrees with a comparison in Lua, on random messages", function()
+    local me, ref = dozor.self(), dozor.monitor(dozor.self())
+    dozor.demonitor(ref)
+    local values = { me, ref, "", "a", "a\0b", "é", ("long"):rep(200), 0, 1.5, 70000, true, false, dozor.json.null }
+    local function random_fields(count)
+      local fields = {}
+      for _ = 1, count do fields[({ "a", "b", 1 })[math.random(3)]] = values[math.random(#values)] end
+      return fields
+    end
+    local function take_expected(waiting, fields)
+      for i, msg in ipairs(waiting) do
+        local is_match = true
+        for key, value in pairs(fields) do is_match = is_match and msg[key] == value end
+        if is_match then return table.remove(waiting, i) end
+      end
+    end
+
+    math.randomseed(require "support.seed"(1))
+    local waiting = {}
+    for _ = 1, 500 do
+      table.insert(waiting, random_fields(3))
+      dozor.send(me, waiting[#waiting])
+      local fields = random_fields(math.random(2))
+      equal(dozor.receive(0, fields), take_expected(waiting, fields))
+    end
+    for _, msg in ipairs(waiting) do equal(dozor.receive(0), msg) end
+  end)
+
+  it("with a table of fields waits through other messages, and keeps their order", function()
+    local me = dozor.self()
+    dozor.spawn(function()
+      for i = 1, 5 do
+        dozor.send(me, { tag = i == 4 and "wanted" or "other", n = i })
+        dozor.sleep(1)
+      end
+    end)
+    equal(dozor.receive("infinity", { tag = "wanted" }).n, 4)
+    for _, n in ipairs { 1, 2, 3, 5 } do equal(dozor.receive().n, n) end
+  end)
+
   it("with a match that calls receive or demonitor delivers every message once", function()
     for i = 1, 5 do dozor.send(dozor.self(), i) end
     local function is(wanted) return function(m) return m == wanted end end

@@ -65,7 +65,7 @@ local function run(pool, kind, slot)
   -- that is not a dependent needs the links to end it with the pool.
   process.trap_exit(kind.has_dependents == true)
 
-  local function is_down(msg) return type(msg) == "table" and msg.ref == monitor end
+  local down_fields = { ref = monitor }
   local ready = { [OP] = "pool.ready", id = slot.id }
 
   while true do
@@ -79,10 +79,10 @@ local function run(pool, kind, slot)
 
     if not is_seen then
       process.send(pool, { [OP] = "pool.unhandled", id = slot.id })
-      process.exit(process.receive("infinity", is_down).reason)
+      process.exit(process.receive("infinity", down_fields).reason)
     end
 
-    local down = not request.ok and process.receive(0, is_down)
+    local down = not request.ok and process.receive(0, down_fields)
     if down then process.exit(down.reason) end
   end
 end

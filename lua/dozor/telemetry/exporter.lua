@@ -274,7 +274,7 @@ function M.run()
   process.send(sender, "stop")
 
   local limit_ms = math.min(SHUTDOWN_MS, message.time_left_ms)
-  if process.receive(limit_ms, function(notice) return type(notice) == "table" end) then return end
+  if process.receive(limit_ms, {}) then return end
   process.kill(sender)
   log.warn "the last spans were dropped, because the collector has not responded in time for the shutdown"
 end

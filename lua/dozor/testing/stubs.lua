@@ -264,7 +264,7 @@ end
 
 local function refresh_node(id)
   local ref = process.monitor(assert(spawn.hidden("@stubs", { true }, { node = id })))
-  process.receive(nil, function(msg) return type(msg) == "table" and msg.ref == ref end)
+  process.receive(nil, { ref = ref })
 end
 
 local published = 0

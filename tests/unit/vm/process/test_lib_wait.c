@@ -55,12 +55,24 @@ static void waiting_fails_outside_a_process(void **state)
     machine_delete(m);
 }
 
+static void look_skips_messages_without_its_word_and_reports_how_far_it_came(void **state)
+{
+    (void)state;
+    machine_test("for i = 1, 3 do dozor.send(dozor.self(), { tag = 'other', n = i }) end\n"
+                 "local found, _, at, number = core.look(nil, nil, 'wanted')\n"
+                 "eq(found, false)\n"
+                 "dozor.send(dozor.self(), { tag = 'other', n = 4 })\n"
+                 "eq(select(2, core.look(at, number)).n, 4)\n"
+                 "eq(select(2, core.look(nil, nil, 'other')).n, 1)");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(timeout_fires_once_and_timely_messages_are_kept),
         cmocka_unit_test(event_wakes_only_its_waiter),
         cmocka_unit_test(waiting_fails_outside_a_process),
+        cmocka_unit_test(look_skips_messages_without_its_word_and_reports_how_far_it_came),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

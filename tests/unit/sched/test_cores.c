@@ -1,50 +1,8 @@
 /* test_cores.c - reading cgroup CPU limits from files in the kernel's format. */
 #include "../base/check.h"
 
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/stat.h>
-
+#include "cgroup_tree.h"
 #include "sched/cores.h"
-
-struct tree {
-    char root[32];
-    char groups[64];
-};
-
-static void put(const struct tree *t, const char *name, const char *text)
-{
-    char path[256];
-    snprintf(path, sizeof path, "%s/%s", t->root, name);
-    for (char *slash = path + strlen(t->root) + 1; (slash = strchr(slash, '/')) != NULL; slash++) {
-        *slash = '\0';
-        mkdir(path, 0700);
-        *slash = '/';
-    }
-    FILE *f = fopen(path, "w");
-    assert_non_null(f);
-    fputs(text, f);
-    fclose(f);
-}
-
-static int make(void **state)
-{
-    static struct tree t;
-    snprintf(t.root, sizeof t.root, "/tmp/dozor-cores-XXXXXX");
-    assert_non_null(mkdtemp(t.root));
-    snprintf(t.groups, sizeof t.groups, "%s/groups", t.root);
-    *state = &t;
-    return 0;
-}
-
-static int drop(void **state)
-{
-    const struct tree *t = *state;
-    char command[64];
-    snprintf(command, sizeof command, "rm -r %s", t->root);
-    return system(command);
-}
 
 static void smallest_limit_of_all_ancestor_cgroups_applies(void **state)
 {
@@ -78,8 +36,6 @@ static void unreadable_cgroup_imposes_no_limit(void **state)
     assert_int_equal(cores_of_groups(t->groups, t->root), UINT32_MAX);
     assert_true(usable_cores() >= 1);
 }
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, make, drop)
 
 int main(void)
 {

@@ -1,0 +1,95 @@
+#include "sched/cgroups.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <uv.h>
+
+bool cgroups_read_line(const char *dir, const char *name, char *line, size_t size)
+{
+    char path[CGROUPS_PATH_BYTES + 64];
+    snprintf(path, sizeof path, "%s/%s", dir, name);
+    FILE *f = fopen(path, "re");
+    bool ok = f && fgets(line, (int)size, f);
+    if (f)
+        fclose(f);
+    return ok;
+}
+
+/* In a container, `group` may be a path on the host, in which case only the root directory exists. */
+static void visit_upwards(const char *root, const char *group, void (*visit)(void *ctx, const char *dir),
+                          void *ctx)
+{
+    char dir[CGROUPS_PATH_BYTES];
+    size_t root_len = strlen(root);
+    int len = snprintf(dir, sizeof dir, "%s%s", root, group);
+    if (len < 0 || (size_t)len >= sizeof dir)
+        return;
+
+    for (;;) {
+        visit(ctx, dir);
+
+        char *slash = strrchr(dir, '/');
+        if (!slash || slash < dir + root_len)
+            return;
+        *slash = '\0';
+    }
+}
+
+/* True if the comma-separated list of cgroup v1 controllers includes this one. */
+static bool has_controller(const char *controllers, const char *name)
+{
+    size_t len = strlen(name);
+    for (const char *at = controllers; (at = strstr(at, name)) != NULL; at += len)
+        if ((at == controllers || at[-1] == ',') && (at[len] == ',' || at[len] == '\0'))
+            return true;
+    return false;
+}
+
+void cgroups_visit(const char *list, const char *root, const char *controller,
+                   void (*visit)(void *ctx, const char *dir), void *ctx)
+{
+    char line[CGROUPS_PATH_BYTES], v1[CGROUPS_PATH_BYTES];
+    FILE *f = fopen(list, "re");
+    snprintf(v1, sizeof v1, "%s/%s", root, controller);
+
+    while (f && fgets(line, sizeof line, f)) { /* number:controllers:path */
+        char *controllers = strchr(line, ':');
+        char *path = controllers ? strchr(controllers + 1, ':') : NULL;
+        if (!path)
+            continue;
+        *path++ = '\0';
+        path[strcspn(path, "\n")] = '\0';
+
+        if (controllers[1] == '\0') /* cgroup v2 */
+            visit_upwards(root, path, visit, ctx);
+        else if (has_controller(controllers + 1, controller))
+            visit_upwards(v1, path, visit, ctx);
+    }
+
+    if (f)
+        fclose(f);
+}
+
+/* Lowers `ctx`, a number of bytes, to the memory limit of one group. */
+static void apply_memory_limit(void *ctx, const char *dir)
+{
+    uint64_t *least = ctx;
+    char line[64], *end;
+    if (!cgroups_read_line(dir, "memory.max", line, sizeof line) &&
+        !cgroups_read_line(dir, "memory.limit_in_bytes", line, sizeof line))
+        return;
+
+    uint64_t bytes = strtoull(line, &end, 10);
+    bool is_number = end != line; /* "max" means no limit */
+    if (is_number && bytes < *least)
+        *least = bytes;
+}
+
+uint64_t cgroups_usable_memory(const char *list, const char *root)
+{
+    uint64_t machine = uv_get_total_memory(); /* 0 if it is unknown */
+    uint64_t least = machine ? machine : UINT64_MAX;
+    cgroups_visit(list, root, "memory", apply_memory_limit, &least);
+    return least;
+}

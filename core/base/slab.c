@@ -11,6 +11,7 @@
 void slab_pool_init(struct slab_pool *pool)
 {
     list_init(&pool->spare);
+    pool->max_count = SLAB_IDLE_SPARES;
     pool->count = 0;
 }
 
@@ -23,12 +24,15 @@ static void free_page(struct slab_page *page)
     mem_free(page);
 }
 
+void slab_pool_trim(struct slab_pool *pool, uint32_t kept)
+{
+    for (; pool->count > kept; pool->count--)
+        free_page(list_entry(list_pop_front(&pool->spare), struct slab_page, all));
+}
+
 void slab_pool_fini(struct slab_pool *pool)
 {
-    struct list *node;
-    while ((node = list_pop_front(&pool->spare)) != NULL)
-        free_page(list_entry(node, struct slab_page, all));
-    pool->count = 0;
+    slab_pool_trim(pool, 0);
 }
 
 void slab_init(struct slab *s, uint32_t size, struct slab_pool *pool)
@@ -84,11 +88,7 @@ void slab_release_page(struct slab *s, struct slab_page *page)
     list_remove(&page->all);
     list_remove(&page->open);
 
-    if (pool->count == SLAB_SPARES) {
-        free_page(page);
-        return;
-    }
-
     list_push_front(&pool->spare, &page->all);
     pool->count++;
+    slab_pool_trim(pool, pool->max_count);
 }

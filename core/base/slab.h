@@ -24,13 +24,17 @@
 #define SLAB_PAGE 65536u
 /* The heap allocator stores a small header before each allocation. Leaving space for that header lets
  * consecutive pages be adjacent. */
-#define SLAB_ROOM   (SLAB_PAGE - 16u)
-#define SLAB_MAX    1024u /* maximum block size in bytes */
-#define SLAB_SPARES 16u   /* empty pages kept per pool, since usage fluctuates between GC cycles */
+#define SLAB_ROOM (SLAB_PAGE - 16u)
+#define SLAB_MAX  1024u /* maximum block size in bytes */
+/* The empty pages that a pool keeps: at most, and while its owner is idle. Each garbage collection empties pages
+ * that the next cycle fills again, and a page that has gone back to the system costs 14 page faults. */
+#define SLAB_SPARES      128u
+#define SLAB_IDLE_SPARES 16u
 
 struct slab_pool {
     struct list spare; /* empty pages, linked by slab_page.all */
     uint32_t count;
+    uint32_t max_count; /* SLAB_IDLE_SPARES, unless the owner has raised it */
 };
 
 struct slab_page {
@@ -50,6 +54,8 @@ struct slab {
 };
 
 void slab_pool_init(struct slab_pool *pool);
+/* Returns the empty pages to the system, except for `kept` of them. */
+void slab_pool_trim(struct slab_pool *pool, uint32_t kept);
 /* Call after slab_fini on every slab that uses the pool. */
 void slab_pool_fini(struct slab_pool *pool);
 

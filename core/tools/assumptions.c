@@ -102,6 +102,13 @@ static int live_bytes(lua_State *L)
     return G(L)->gc.state == GCSpause;
 }
 
+/* is_stopped() -> true if the collector's threshold has the value that memory.c expects after a stop */
+static int is_stopped(lua_State *L)
+{
+    lua_pushboolean(L, G(L)->gc.threshold == LJ_MAX_MEM);
+    return 1;
+}
+
 /* constructors_collect() -> true if creating objects runs a garbage collection step that is due */
 static int constructors_collect(lua_State *L)
 {

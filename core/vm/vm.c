@@ -52,13 +52,20 @@ lua_State *vm_main(struct vm *vm)
 
 /* --- memory --- */
 
-/* A cycle goes on after it has freed the growth, because its finalisers run last. */
+/* Collects garbage, and returns the empty pages that only a busy state needs.
+ * A cycle goes on after it has freed the growth, because its finalisers run last. */
 static uint64_t collect_when_idle(struct vm *vm, uint64_t idle_since_ns)
 {
-    if (vm->idle_memory && vm->memory.used < vm->idle_memory + vm->idle_memory / 4 + IDLE_GROWTH)
+    bool has_grown =
+        !vm->idle_memory || vm->memory.used >= vm->idle_memory + vm->idle_memory / 4 + IDLE_GROWTH;
+    if (!has_grown && vm->blank.count <= SLAB_IDLE_SPARES)
         return TIME_FOREVER;
     if (vm->thread->now_ns < idle_since_ns + IDLE_AFTER_NS)
         return idle_since_ns + IDLE_AFTER_NS;
+
+    slab_pool_trim(&vm->blank, SLAB_IDLE_SPARES);
+    if (!has_grown)
+        return TIME_FOREVER;
 
     vm->idle_memory = 0; /* marks the cycle as begun */
     if (!release_collect_step(vm))
@@ -66,6 +73,7 @@ static uint64_t collect_when_idle(struct vm *vm, uint64_t idle_since_ns)
     if (!vm->idle_finished)
         return 0;
 
+    slab_pool_trim(&vm->blank, SLAB_IDLE_SPARES);
     vm->idle_memory = vm->memory.used;
     atomic_store_explicit(&vm->thread->lua_bytes, vm->memory.used, memory_order_relaxed);
     return TIME_FOREVER;
@@ -446,6 +454,8 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
     vm->idle_memory = vm->memory.used;
     if (!shared->simulation && !worker_of_thread(t)->is_protected)
         memory_set_limit(&vm->memory, shared->memory_mb);
+    if (!shared->simulation) /* a simulation must not depend on the machine */
+        memory_set_share(vm, shared->memory_share);
     pack_set_limit(&vm->pack, vm->memory.soft);
     atomic_store_explicit(&t->lua_bytes, vm->memory.used, memory_order_relaxed);
     atomic_store_explicit(&t->lua_live_bytes, 0, memory_order_relaxed);

@@ -25,8 +25,13 @@
 void memory_init(struct memory *h, void (*arm)(struct vm *vm));
 /* Sets the soft limit; 0 means no limit. */
 void memory_set_limit(struct memory *h, uint64_t soft_mb);
+/* Sets the worker's share of the node's memory; 0 means that it is unknown. The share bounds the garbage and the
+ * empty pages that a busy state keeps. Call it after memory_set_limit. */
+void memory_set_share(struct vm *vm, uint64_t bytes);
 /* Lua's allocator; ctx is the vm. */
 void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size);
+/* Makes the next collection begin at LuaJIT's own pace. Call it for each new object that holds a resource. */
+void memory_cancel_postponement(struct vm *vm);
 /* Called from the Lua hook while a process is running. Collects garbage. Near the limit, it then puts idle
  * children to sleep. Above the limit, it ends the largest processes of one behaviour. */
 void memory_relieve(lua_State *L, struct vm *vm);

@@ -4,6 +4,7 @@
 #include <lualib.h>
 #include <string.h>
 
+#include "vm/hooks/memory.h"
 #include "vm/process/coroutine.h"
 #include "vm/state/lib.h"
 #include "vm/process/wait.h"
@@ -119,11 +120,15 @@ static void note_owner(struct vm *vm)
     GCobj *marker = (GCobj *)(uintptr_t)vm->own_userdata;
     GCRef *link = &vm->L->nextgc;
     bool is_owner = vm->seen_userdata == 0;
+    bool has_resource = is_owner;
     for (GCobj *o; (o = gcref(*link)) != marker; link = &o->gch.nextgc) {
         bool holds_resource = !(o->gch.marked & LJ_GC_FINALIZED) && !is_harmless(vm, &o->ud);
+        has_resource |= holds_resource;
         if (holds_resource && !count_file(vm, &o->ud))
             is_owner = true;
     }
+    if (has_resource)
+        memory_cancel_postponement(vm);
 
     /* A sweep in progress may now skip the marker or visit live objects twice. Both are harmless. */
     *link = marker->gch.nextgc;
@@ -276,7 +281,7 @@ void release_know_luv(lua_State *L)
     while (lua_next(L, LUA_REGISTRYINDEX)) {
         const char *name = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "";
         bool is = lua_istable(L, -1) && (strncmp(name, "uv_", 3) == 0 || strncmp(name, "luv_", 4) == 0);
-        if (is)
+        if (is && strcmp(name, "uv_dir") != 0) /* only its finaliser closes a directory that is dropped */
             add_own(vm, (uint64_t)(uintptr_t)lua_topointer(L, -1));
         lua_pop(L, 1);
     }

@@ -8,6 +8,7 @@ local function fill(n)
   local base = bench.status_kb("VmRSS")
   for i = 1, n do dozor.spawn(idle, { i }) end
   collectgarbage()
+  dozor.sleep(500) -- a worker returns its empty pages once it has been idle for 200 ms
   return (bench.status_kb("VmRSS") - base) * 1024 / n
 end
 bench.result("bytes_per_process", fill(N))

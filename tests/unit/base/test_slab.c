@@ -94,6 +94,7 @@ static void empty_pages_are_shared_between_slabs_in_a_bounded_cache(void **state
     struct slab_pool pool;
     struct slab s, other;
     slab_pool_init(&pool);
+    pool.max_count = SLAB_SPARES;
     slab_init(&s, 64, &pool);
     slab_init(&other, 144, &pool);
     uint32_t count = PAGES * s.per_page;
@@ -108,6 +109,8 @@ static void empty_pages_are_shared_between_slabs_in_a_bounded_cache(void **state
     assert_int_equal(pool.count, SLAB_SPARES);
     void *again = slab_alloc(&other);
     assert_int_equal(pool.count, SLAB_SPARES - 1);
+    slab_pool_trim(&pool, 3);
+    assert_int_equal(pool.count, 3);
     slab_free(&other, again);
     slab_fini(&s);
     slab_fini(&other);

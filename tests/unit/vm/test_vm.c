@@ -190,6 +190,98 @@ static void recreated_lua_state_works_like_the_first(void **state)
     machine_delete(m);
 }
 
+/* Returns the KiB by which the heap exceeds LuaJIT's own threshold, at most, while a process makes 15 MB of
+ * garbage. The process runs `step` after every 4 KB. */
+static lua_Integer excess_kb(struct machine *m, const char *step)
+{
+    char body[512];
+    snprintf(body, sizeof body,
+             "jit.off() collectgarbage() dozor.sleep(1) collectgarbage()\n"
+             "local usual, peak = 2 * collectgarbage 'count', 0\n"
+             "for _ = 1, 4000 do\n"
+             "  for i = 1, 50 do local garbage = { i } end\n"
+             "  %s\n"
+             "  peak = math.max(peak, collectgarbage 'count')\n"
+             "end\n"
+             "EXCESS = math.max(0, peak - usual)",
+             step);
+    machine_run(m, body);
+
+    lua_State *L = vm_main(machine_vm(m, 1));
+    lua_getglobal(L, "EXCESS");
+    lua_Integer kb = lua_tointeger(L, -1);
+    lua_pop(L, 1);
+    return kb;
+}
+
+static void small_heap_gets_headroom_within_its_share(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    struct vm *vm = machine_vm(m, 1);
+    assert_in_range(excess_kb(m, ""), 2500, 4000);
+    assert_int_equal(vm->blank.max_count, SLAB_SPARES);
+
+    memory_set_share(vm, 48 << 20);
+    assert_in_range(excess_kb(m, ""), 1000, 2400);
+    assert_int_equal(vm->blank.max_count * SLAB_PAGE, 3 << 20);
+
+    memory_set_limit(&vm->memory, 8);
+    memory_set_share(vm, 48 << 20);
+    assert_in_range(excess_kb(m, ""), 0, 1000);
+    assert_int_equal(vm->blank.max_count, SLAB_IDLE_SPARES);
+    machine_delete(m);
+}
+
+static void garbage_that_may_hold_a_resource_gets_no_headroom(void **state)
+{
+    (void)state;
+    static const char *const steps[] = {
+        "io.open '/dev/null'",
+        "io.open '/dev/null' dozor.sleep(1)",
+        "dozor.uv.fs_opendir '/' dozor.sleep(1)",
+        "require 'ffi'.gc(require 'ffi'.new 'int[1]', type)",
+        "require 'ffi'.gc(require 'ffi'.new 'int[1]', type) dozor.sleep(1)",
+        "TYPE = TYPE or require 'ffi'.metatype('struct { int fd; }', { __gc = type }) dozor.sleep(1)",
+    };
+    for (size_t i = 0; i < sizeof steps / sizeof steps[0]; i++) {
+        struct machine *m = machine_new();
+        assert_in_range(excess_kb(m, steps[i]), 0, 1000);
+        machine_delete(m);
+    }
+}
+
+static void stopped_collector_stays_stopped_after_a_new_resource(void **state)
+{
+    (void)state;
+    machine_test("collectgarbage() collectgarbage 'stop'\n"
+                 "local file = io.open '/dev/null'\n"
+                 "dozor.sleep(1)\n"
+                 "eq(collectgarbage 'isrunning', false)\n"
+                 "file:close()");
+}
+
+static void idle_lua_state_returns_its_empty_pages(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    struct vm *vm = machine_vm(m, 1);
+    struct slab slab;
+    slab_init(&slab, SLAB_MAX, &vm->blank);
+    for (uint32_t i = 0; i < SLAB_SPARES; i++)
+        assert_true(slab_grow(&slab));
+    slab_fini(&slab);
+
+    uint64_t since = vm->thread->now_ns, due = vm_idle(vm, since);
+    assert_true(due > since && due != TIME_FOREVER);
+    assert_int_equal(vm->blank.count, SLAB_SPARES);
+
+    vm->thread->now_ns = due;
+    assert_true(vm_idle(vm, since) == TIME_FOREVER);
+    assert_int_equal(vm->blank.count, SLAB_IDLE_SPARES);
+    machine_delete(m);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -202,6 +294,10 @@ int main(void)
         cmocka_unit_test(modules_beside_the_script_take_precedence),
         cmocka_unit_test(every_embedded_module_is_precompiled_and_loads),
         cmocka_unit_test(recreated_lua_state_works_like_the_first),
+        cmocka_unit_test(small_heap_gets_headroom_within_its_share),
+        cmocka_unit_test(garbage_that_may_hold_a_resource_gets_no_headroom),
+        cmocka_unit_test(stopped_collector_stays_stopped_after_a_new_resource),
+        cmocka_unit_test(idle_lua_state_returns_its_empty_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

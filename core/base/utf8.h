@@ -6,8 +6,9 @@
 #include <stdint.h>
 #include <string.h>
 
-#define UTF8_MAX_BYTES 4
-#define UTF8_MARK      "\xef\xbb\xbf" /* the byte order mark, U+FEFF */
+#define UTF8_MAX_BYTES  4
+#define UTF8_LONG_BYTES 32u
+#define UTF8_MARK       "\xef\xbb\xbf" /* the byte order mark, U+FEFF */
 
 /* U+2400, which stands for a zero byte in text that is passed on as a C string. */
 #define UTF8_NUL_SYMBOL "\xe2\x90\x80"
@@ -60,9 +61,15 @@ static inline size_t utf8_printable_len(const uint8_t *s, size_t len)
     return n > 0 && !utf8_is_control(utf8_code_point(s, n)) ? n : 0;
 }
 
+/* The rest of utf8_count, for a text of at least UTF8_LONG_BYTES. */
+size_t utf8_count_long(const uint8_t *s, size_t len);
+
 /* Returns the number of characters, or SIZE_MAX if the text is not valid UTF-8. */
 static inline size_t utf8_count(const uint8_t *s, size_t len)
 {
+    if (len >= UTF8_LONG_BYTES)
+        return utf8_count_long(s, len);
+
     size_t count = len, at = 0;
     while (at < len) {
         for (uint64_t word; len - at >= sizeof word; at += sizeof word) { /* skips ASCII */

@@ -16,6 +16,7 @@
 #include "term/read.h"
 
 #define MAX_EXACT    (INT64_C(1) << 53) /* a double represents every integer up to this one */
+#define LONG_STRING  128u               /* see write_rest */
 #define SPARSE_SAFE  16                 /* a list with holes is written as an array up to this length */
 #define SPARSE_RATIO 2                  /* a longer list is an array only if at least half of it is filled */
 #define ESCAPE_LEN   6                  /* the length of \uXXXX */
@@ -313,17 +314,46 @@ static inline const char *copy_plain(struct buf *out, const char *s, const char 
     return s;
 }
 
-/* Writes the rest of a string, which begins with a byte that needs an escape. Leaves room for the closing quote. */
-static __attribute__((noinline)) int write_escaped(struct buf *out, const char *s, const char *end)
+/* Like copy_plain, for a string that is known to be valid UTF-8. */
+static inline const char *copy_valid(struct buf *out, const char *s, const char *end)
 {
-    while (s < end) {
+    typedef uint8_t block __attribute__((vector_size(16)));
+    typedef uint64_t halves __attribute__((vector_size(16)));
+    uint8_t *to = out->data + out->len;
+    for (block c; (size_t)(end - s) >= sizeof c; s += sizeof c, to += sizeof c) {
+        memcpy(&c, s, sizeof c);
+        memcpy(to, &c, sizeof c);
+        halves escapes = (halves)(((c & 0xe0) == 0) | (c == '"') | (c == '\\'));
+        if (escapes[0] | escapes[1]) {
+            int bits =
+                escapes[0] ? __builtin_ctzll(le64toh(escapes[0])) : 64 + __builtin_ctzll(le64toh(escapes[1]));
+            out->len = (size_t)(to - out->data + bits / 8);
+            return s + bits / 8;
+        }
+    }
+    while (s < end && ((uint8_t)*s >= 0x80 || is_plain_ascii(*s)))
+        *to++ = (uint8_t)*s++;
+
+    out->len = (size_t)(to - out->data);
+    return s;
+}
+
+/* Writes the rest of a string, and leaves room for the closing quote. A long one is checked as a whole, which is
+ * much faster than checking each character. */
+static __attribute__((noinline)) int write_rest(struct buf *out, const char *s, const char *end)
+{
+    size_t len = (size_t)(end - s);
+    bool is_valid = len >= LONG_STRING && utf8_is_valid((const uint8_t *)s, len);
+    for (;;) {
+        s = is_valid ? copy_valid(out, s, end) : copy_plain(out, s, end);
+        if (s == end)
+            return OK;
+
         int err = write_escape(out, *s++);
         err = err ? err : buf_reserve(out, (size_t)(end - s) + 1);
         if (err)
             return err;
-        s = copy_plain(out, s, end);
     }
-    return OK;
 }
 
 int json_write_string(struct buf *out, const char *s, size_t len)
@@ -334,8 +364,8 @@ int json_write_string(struct buf *out, const char *s, size_t len)
         return err;
 
     out->data[out->len++] = '"';
-    s = copy_plain(out, s, end);
-    err = s < end ? write_escaped(out, s, end) : OK;
+    s = len < LONG_STRING ? copy_plain(out, s, end) : s;
+    err = s < end ? write_rest(out, s, end) : OK;
     if (!err)
         out->data[out->len++] = '"';
     return err;

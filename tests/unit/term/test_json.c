@@ -68,6 +68,31 @@ static void values_round_trip(void **state)
     check_round("\"\\u00e4\\ud83d\\ude00\\ud83d\\/\"", "\"\xc3\xa4\xf0\x9f\x98\x80\xef\xbf\xbd/\"");
 }
 
+static void long_string_is_written_as_its_pieces_are(void **state)
+{
+    (void)state;
+    static const char *const pieces[] = {"words, ", "жизнь ", "€", "\"", "\\", "\n", "\x1f", "\x7f", "\xff"};
+    uint64_t seed = test_seed(3);
+    for (int round = 0; round < 5000; round++) {
+        struct buf text = {}, expected = {}, out = {};
+        uint64_t kinds = 1 + hash_random(&seed) % (sizeof pieces / sizeof pieces[0]);
+        for (uint64_t left = 1 + hash_random(&seed) % 100; left > 0; left--) {
+            const char *piece = pieces[hash_random(&seed) % kinds];
+            assert_int_equal(buf_append(&text, piece, strlen(piece)), 0);
+            assert_int_equal(json_write_string(&out, piece, strlen(piece)), 0);
+            assert_int_equal(buf_append(&expected, out.data + 1, out.len - 2), 0); /* without the quotes */
+            buf_clear(&out);
+        }
+
+        assert_int_equal(json_write_string(&out, (const char *)text.data, text.len), 0);
+        assert_int_equal(out.len, expected.len + 2);
+        assert_memory_equal(out.data + 1, expected.data, expected.len);
+        buf_fini(&text);
+        buf_fini(&expected);
+        buf_fini(&out);
+    }
+}
+
 static void bytes_that_are_not_utf8_are_written_as_replacement_characters(void **state)
 {
     (void)state;
@@ -172,6 +197,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(values_round_trip),
+        cmocka_unit_test(long_string_is_written_as_its_pieces_are),
         cmocka_unit_test(bytes_that_are_not_utf8_are_written_as_replacement_characters),
         cmocka_unit_test(invalid_json_is_rejected_with_its_position),
         cmocka_unit_test(nesting_has_a_limit),

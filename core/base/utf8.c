@@ -1,0 +1,88 @@
+/* utf8.c - checks a long text 16 bytes at a time, so that its language does not decide the speed.
+ *
+ * Whether a byte is valid depends only on itself and the three bytes before it (RFC 3629, section 4). Four
+ * overlapping loads therefore let each lane of a vector judge one byte, without a branch. */
+#include "base/utf8.h"
+
+#define BLOCK  16u
+#define BEFORE (UTF8_MAX_BYTES - 1u)
+#define ONES   UINT64_C(0x0101010101010101)
+
+/* The compiler uses SSE2 or NEON for these. A comparison gives -1 in each lane for which it is true. */
+typedef uint8_t block __attribute__((vector_size(BLOCK)));
+typedef int8_t lanes __attribute__((vector_size(BLOCK)));
+typedef uint64_t halves __attribute__((vector_size(BLOCK)));
+
+struct tally {
+    lanes faults;
+    size_t continuations; /* bytes that do not begin a character */
+};
+
+static inline block load(const uint8_t *s)
+{
+    block bytes;
+    memcpy(&bytes, s, sizeof bytes);
+    return bytes;
+}
+
+static inline bool has_high_bit(block bytes)
+{
+    halves both = (halves)bytes;
+    return (both[0] | both[1]) & 0x80 * ONES;
+}
+
+/* Marks the bytes that begin with the 1 bits of `prefix`. SSE2 has no unsigned comparison. */
+static inline lanes begins_with(block bytes, uint8_t prefix)
+{
+    return (bytes & prefix) == prefix;
+}
+
+/* Marks the bytes that make a character of three or four bytes overlong, a surrogate or too large. */
+static inline lanes out_of_range(block c, block first)
+{
+    lanes from_a0 = begins_with(c, 0x20), below_90 = (c & 0x30) == 0; /* if `c` continues a character */
+    lanes is_overlong = ((first == 0xe0) & ~from_a0) | ((first == 0xf0) & below_90);
+    lanes is_surrogate = (first == 0xed) & from_a0;
+    lanes is_too_large = (c >= 0xf5) | ((first == 0xf4) & ~below_90);
+    return is_overlong | is_surrogate | is_too_large;
+}
+
+/* Checks the block at `s`, and also reads the three bytes before it. */
+static inline void check_block(struct tally *t, const uint8_t *s)
+{
+    block c = load(s), third = load(s - 3);
+    if (!has_high_bit(c | third))
+        return;
+
+    block first = load(s - 1);
+    lanes continues = (c & 0xc0) == 0x80, must_continue = begins_with(first, 0xc0);
+    /* Most alphabets have no character of more than two bytes. */
+    if (has_high_bit((block)(begins_with(c, 0xe0) | begins_with(third, 0xe0)))) {
+        must_continue |= begins_with(load(s - 2), 0xe0) | begins_with(third, 0xf0);
+        t->faults |= out_of_range(c, first);
+    }
+    lanes is_overlong = (c & 0xfe) == 0xc0;
+    t->faults |= (continues ^ must_continue) | is_overlong;
+
+    /* The multiplication adds up all bytes in the highest one. */
+    halves counts = (halves)-continues;
+    t->continuations += (counts[0] + counts[1]) * ONES >> 56;
+}
+
+size_t utf8_count_long(const uint8_t *s, size_t len)
+{
+    struct tally t = {};
+    uint8_t head[BEFORE + BLOCK] = {}, tail[BEFORE + BLOCK] = {};
+    memcpy(head + BEFORE, s, BLOCK);
+    check_block(&t, head + BEFORE);
+
+    size_t at = BLOCK;
+    for (; len - at >= BLOCK; at += BLOCK)
+        check_block(&t, s + at);
+
+    /* At least one zero follows the text here, and reveals a character that is cut off. */
+    memcpy(tail, s + at - BEFORE, BEFORE + len - at);
+    check_block(&t, tail + BEFORE);
+
+    return has_high_bit((block)t.faults) ? SIZE_MAX : len - t.continuations;
+}

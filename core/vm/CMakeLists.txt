@@ -23,9 +23,9 @@ dz_layer(vm
     process/wait.c
     lib/behavior.c lib/broadcast.c lib/cluster.c lib/crypto.c lib/encoding.c lib/durable.c lib/error.c lib/events.c lib/group.c lib/http.c lib/io.c
     lib/environment.c lib/json.c lib/link.c lib/log.c lib/message.c lib/metrics.c lib/name.c lib/output.c lib/process.c lib/program.c
-    lib/record.c lib/schema.c lib/sim.c lib/snapshot.c lib/supervisor.c lib/tap.c lib/uv.c
+    lib/record.c lib/schema.c lib/sim.c lib/snapshot.c lib/statement.c lib/supervisor.c lib/tap.c lib/uv.c
     eval.c open.c vm.c
     ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
-  USES dz_cluster dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL rt) # before glibc 2.34, the timers are in librt
+  USES dz_cluster dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL ${CMAKE_DL_LIBS} rt) # before glibc 2.34, the timers are in librt
 # Lua's errors unwind through this layer, and must run the cleanup that leaves the core's section.
 target_compile_options(dz_vm PRIVATE -fexceptions)

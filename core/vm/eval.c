@@ -16,6 +16,7 @@
 #include "vm/codec/decode.h"
 #include "vm/codec/encode.h"
 #include "vm/lib/record.h"
+#include "vm/lib/statement.h"
 #include "vm/state/lib.h"
 #include "vm/state/restrictions.h"
 #include "vm/vm.h"
@@ -312,6 +313,7 @@ static void offer_modules(lua_State *L)
     luaL_setfuncs(L, lib_encoding, 0);
     luaL_register(L, NULL, lib_error_hostless);
     lib_record_open(L);
+    lib_statement_open(L);
     lua_setfield(L, -2, "dozor.core");
     lua_pop(L, 1);
 

@@ -2,6 +2,7 @@
 
 #include "vm/hooks/interrupt.h"
 #include "vm/lib/record.h"
+#include "vm/lib/statement.h"
 #include "vm/state/lib.h"
 #include "vm/process/wait.h"
 
@@ -33,6 +34,7 @@ void vm_open_core(lua_State *L)
     luaL_register(L, NULL, lib_message_inside);
     luaL_register(L, NULL, lib_wait_inside);
     lib_record_open(L);
+    lib_statement_open(L);
 
     set_token(L, "WAIT", vm_wait_token());
     set_token(L, "NOREPLY", vm_noreply());

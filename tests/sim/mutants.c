@@ -146,8 +146,10 @@ static const struct replacement {
      "   send_results(host, sizes, early)"
      "   host = { write = function() return true end, pause = host.pause }"
      " end"},
-    {"old_record", "dozor.store.sqlite.engine", "save.key, save.value, save.alarms",
-     "save.key, self[save.key] or save.value, save.alarms self[key] = save.value"},
+    {"old_record", "dozor.store.sqlite.engine", "local history = save.history or NOTHING",
+     "local history, value = save.history or NOTHING, self[save.key] or save.value self[save.key] = "
+     "save.value "
+     "save = setmetatable({ value = value }, { __index = save })"},
     /* One mistake for each rule of planned operations, in their order. */
     {"no_last_turn", "dozor.durable.activation", "is_last_turn and self.class.behavior[behaviors.WORKFLOW]",
      "is_last_turn"},

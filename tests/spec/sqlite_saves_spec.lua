@@ -1,4 +1,5 @@
 --- sqlite_saves_spec.lua - the short cuts of the SQLite engine save work, and change no result.
+--- Covers: core/vm/lib/statement.c
 
 local dozor = require "dozor"
 local sqlite = require "dozor.store.sqlite.engine"
@@ -95,6 +96,22 @@ describe("a claim on SQLite", function()
         equal(record, seen == (tokens[key] or 0) and run(db, { "read", key }))
         tokens[key] = record and record.token or tokens[key]
       end
+    end)
+  end)
+end)
+
+describe("a parameter on SQLite", function()
+  it("is stored exactly if it is an integer or has any bytes, and is refused whole if it is a table", function()
+    with_store(function(db)
+      local key = "carts/\0\255"
+      local record = run(db, { "claim", key, LEASE, 0 })
+      assert(save(db, key, record, { alarms = "", alarm_at = 2 ^ 53, failing_alarms = 3LL }))
+      equal(pcall(save, db, key, record, { alarms = "lost", alarm_at = {} }), false)
+      local read = run(db, { "read", key })
+      equal({ read.version, read.alarms, read.alarm_at, read.failing_alarms }, { 1, "", 2 ^ 53, 3 })
+
+      assert(save(db, key, record, {}))
+      equal(run(db, { "read", key }).alarms, false)
     end)
   end)
 end)

@@ -38,14 +38,13 @@ static int write_header(struct buf *out, struct read *r)
     return err ? err : buf_append_u8(out, ']');
 }
 
-/* record_to_json(value) -> header or false, state, size */
-static int record_to_json(lua_State *L)
+struct record_json record_write_json(lua_State *L, int idx, struct buf *out)
 {
     size_t len;
-    const char *value = luaL_checklstring(L, 1, &len);
+    const char *value = luaL_checklstring(L, idx, &len);
     const uint8_t *bytes = (const uint8_t *)value;
 
-    struct buf *out = scratch(L);
+    buf_clear(out);
     size_t header_len = 0;
     int err;
     if (len > 0 && bytes[0] == LIST_OF(VALUE_ITEMS) && term_check(bytes, len, 0) == OK) {
@@ -58,14 +57,21 @@ static int record_to_json(lua_State *L)
         err = state_json_write_string(out, value, len);
     }
     if (err)
-        return luaL_error(L, "%s", err_text(err));
+        luaL_error(L, "%s", err_text(err));
+    return (struct record_json){header_len, out->len - header_len, state_json_size(bytes, len)};
+}
 
-    if (header_len)
-        lua_pushlstring(L, (const char *)out->data, header_len);
+/* record_to_json(value) -> header or false, state, size */
+static int record_to_json(lua_State *L)
+{
+    struct buf *out = scratch(L);
+    struct record_json json = record_write_json(L, 1, out);
+    if (json.header_len)
+        lua_pushlstring(L, (const char *)out->data, json.header_len);
     else
         lua_pushboolean(L, false);
-    lua_pushlstring(L, (const char *)out->data + header_len, out->len - header_len);
-    lua_pushnumber(L, (lua_Number)state_json_size(bytes, len));
+    lua_pushlstring(L, (const char *)out->data + json.header_len, json.state_len);
+    lua_pushnumber(L, (lua_Number)json.size);
     return 3;
 }
 

@@ -5,6 +5,17 @@
 
 #include <lua.h>
 
+#include "base/buf.h"
+
+struct record_json {
+    size_t header_len; /* 0 if the value has no header */
+    size_t state_len;
+    size_t size; /* see state_json_size */
+};
+
+/* Replaces the contents of `out` with the header and then the state of the value at `idx`, or raises. */
+struct record_json record_write_json(lua_State *L, int idx, struct buf *out);
+
 /* Adds the functions to the table on top of the stack. */
 void lib_record_open(lua_State *L);
 

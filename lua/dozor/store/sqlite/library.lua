@@ -1,39 +1,46 @@
 --- library.lua - the FFI binding of SQLite. The library is loaded on first use, so that the program itself is
 --- not linked with it.
 
+local core = require "dozor.core"
 local ffi = require "ffi"
 
 local DECLARATIONS = [[
 const char *sqlite3_compileoption_get(int);
+int sqlite3_config(int, ...);
 int sqlite3_open_v2(const char *, sqlite3 **, int, const char *);
 int sqlite3_close_v2(sqlite3 *);
 int sqlite3_exec(sqlite3 *, const char *, void *, void *, char **);
 int sqlite3_busy_timeout(sqlite3 *, int);
 int sqlite3_get_autocommit(sqlite3 *);
 int sqlite3_prepare_v2(sqlite3 *, const char *, int, sqlite3_stmt **, const char **);
-int sqlite3_bind_blob(sqlite3_stmt *, int, const char *, int, intptr_t);
-int sqlite3_bind_text(sqlite3_stmt *, int, const char *, int, intptr_t);
-int sqlite3_bind_int64(sqlite3_stmt *, int, int64_t);
-int sqlite3_step(sqlite3_stmt *);
-int sqlite3_reset(sqlite3_stmt *);
 int sqlite3_finalize(sqlite3_stmt *);
 int sqlite3_stmt_status(sqlite3_stmt *, int, int);
-int sqlite3_changes(sqlite3 *);
-int sqlite3_clear_bindings(sqlite3_stmt *);
 int sqlite3_column_count(sqlite3_stmt *);
 const char *sqlite3_column_name(sqlite3_stmt *, int);
-int sqlite3_column_type(sqlite3_stmt *, int);
-double sqlite3_column_double(sqlite3_stmt *, int);
-const char *sqlite3_column_blob(sqlite3_stmt *, int);
-int sqlite3_column_bytes(sqlite3_stmt *, int);
 const char *sqlite3_errmsg(sqlite3 *);
 int sqlite3_system_errno(sqlite3 *);
 const char *strerror(int);
 ]]
 
+local FILE = "libsqlite3.so.0"
+local CONFIG_SINGLETHREAD, CONFIG_MEMSTATUS = 1, 9
 local OLDEST_VERSION = 3035000 -- the first one that has RETURNING
 
 local M = {}
+
+--- The functions that run a prepared statement of SQLite; see core/vm/lib/statement.c. `code` is SQLite's.
+---@class dozor.store.StatementRunner
+---@field change fun(statement: any, ...): (code: integer, changed: integer)
+---@field change_value fun(statement: any, value: string|false|nil, ...): (code: integer, changed: integer)
+---@field rows fun(statement: any, names: string[], ...): (code: integer, rows: table[])
+---@field next_row fun(statement: any, names: string[], ...): (code: integer, row: table?)
+---@field finish fun(statement: any)
+
+local is_only_user = false
+
+--- Declares that no other thread or code of this OS process uses SQLite, so that it need not lock and count
+--- each allocation. Call it before `load`, and never in a host, whose users may have loaded the library too.
+function M.set_only_user() is_only_user = true end
 
 local function fail(message) error({ message = message, fatal = true }, 0) end
 
@@ -65,10 +72,10 @@ local function name_build(functions, version)
 end
 
 --- Loads the library. Raises { message =, fatal = true } if it is missing or too old.
----@return table functions by their names in C
+---@return table functions by their names in C, and in `runner` those of core/vm/lib/statement.c
 ---@return string build letters, digits and "_"; libraries with the same name read saved state identically
 function M.load()
-  local found, library = pcall(ffi.load, "libsqlite3.so.0")
+  local found, library = pcall(ffi.load, FILE)
   if not found then fail(("cannot load the SQLite library (Debian: libsqlite3-0): %s"):format(library)) end
 
   -- An old library may lack some of the other functions, so its version is checked first.
@@ -80,6 +87,12 @@ function M.load()
   end
 
   local functions = declare(library, DECLARATIONS)
+  functions.runner = core.sqlite_statements(FILE)
+
+  if is_only_user then
+    functions.sqlite3_config(CONFIG_SINGLETHREAD)
+    functions.sqlite3_config(CONFIG_MEMSTATUS, ffi.cast("int", 0))
+  end
   return functions, name_build(functions, version)
 end
 

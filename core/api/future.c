@@ -75,7 +75,7 @@ uint64_t future_begin(dz_future *f, const dz_host *host)
     return request;
 }
 
-/* Stores a copy of the reply and wakes the waiting thread. The caller must hold the lock. */
+/* Stores a copy of the reply. The caller must hold the lock. */
 static void store_reply(dz_future *f, int err, const dz_reader *value)
 {
     size_t len = value ? (size_t)(value->end - value->at) : 0;
@@ -92,7 +92,6 @@ static void store_reply(dz_future *f, int err, const dz_reader *value)
 
     f->request_host = NULL;
     f->is_ready = true;
-    pthread_cond_broadcast(&f->changed);
 }
 
 void future_end(dz_future *f, uint64_t request, int err, const dz_reader *value)
@@ -100,6 +99,11 @@ void future_end(dz_future *f, uint64_t request, int err, const dz_reader *value)
     pthread_mutex_lock(&f->lock);
     if (request == f->request && !f->deleted)
         store_reply(f, err, value);
+
+    /* A waiter that is woken under the lock would only go to sleep again. `open` keeps the struct alive. */
+    pthread_mutex_unlock(&f->lock);
+    pthread_cond_broadcast(&f->changed);
+    pthread_mutex_lock(&f->lock);
     f->open--;
     unlock(f);
 }
@@ -112,6 +116,7 @@ void dz_future_done(void *future, int err, const dz_reader *value)
 
     pthread_mutex_lock(&f->lock);
     store_reply(f, err, value);
+    pthread_cond_broadcast(&f->changed);
     pthread_mutex_unlock(&f->lock);
 }
 

@@ -79,10 +79,8 @@ static uint64_t root_number(const char *epoch)
 static size_t count_segments(const char *path, size_t len)
 {
     size_t segments = 1;
-    for (size_t i = 0; i < len; i++) {
-        if (path[i] != '/')
-            continue;
-        if (i == 0 || i + 1 == len || path[i + 1] == '/')
+    for (const char *at = path, *end = path + len; (at = memchr(at, '/', (size_t)(end - at))); at++) {
+        if (at == path || at + 1 == end || at[1] == '/')
             return 0;
         segments++;
     }

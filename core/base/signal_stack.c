@@ -10,7 +10,7 @@
 /* The lowest bytes of the stack. A handler finds them through sigaltstack, without a global variable. */
 struct signal_stack {
     struct signal_stack *self; /* distinguishes this stack from one that other code has installed */
-    void *worker;
+    void *carrier;
 };
 
 static void unblock_faults(void)
@@ -24,7 +24,7 @@ static void unblock_faults(void)
     pthread_sigmask(SIG_UNBLOCK, &faults, NULL);
 }
 
-struct signal_stack *signal_stack_new(void *worker)
+struct signal_stack *signal_stack_new(void *carrier)
 {
     stack_t current;
     unblock_faults();
@@ -37,7 +37,7 @@ struct signal_stack *signal_stack_new(void *worker)
     if (s == MAP_FAILED)
         return NULL;
 
-    *s = (struct signal_stack){.self = s, .worker = worker};
+    *s = (struct signal_stack){.self = s, .carrier = carrier};
     if (sigaltstack(&(stack_t){.ss_sp = s, .ss_size = STACK_BYTES}, NULL))
         signal_stack_delete(&s);
     return s;
@@ -53,12 +53,12 @@ void signal_stack_delete(struct signal_stack **take)
     *take = NULL;
 }
 
-void *signal_stack_worker(void)
+void *signal_stack_carrier(void)
 {
     stack_t current;
     if (sigaltstack(NULL, &current) || (current.ss_flags & SS_DISABLE) || current.ss_size != STACK_BYTES)
         return NULL;
 
     const struct signal_stack *s = current.ss_sp;
-    return s->self == s ? s->worker : NULL;
+    return s->self == s ? s->carrier : NULL;
 }

@@ -9,17 +9,17 @@
 struct signal_stack;
 
 /* Gives the thread an alternate stack, and unblocks SIGSEGV, SIGBUS, SIGILL and SIGFPE, because the kernel
- * bypasses the handler of a fault whose signal is blocked. `worker` is the thread's struct worker, or NULL.
+ * bypasses the handler of a fault whose signal is blocked. `carrier` is the thread's struct carrier, or NULL.
  * Returns NULL on failure, or if the thread already has such a stack, for example from a sanitizer. */
-struct signal_stack *signal_stack_new(void *worker);
+struct signal_stack *signal_stack_new(void *carrier);
 /* Removes and frees the stack. *take may be NULL. */
 void signal_stack_delete(struct signal_stack **take);
-/* Returns the `worker` that this thread gave to signal_stack_new, or NULL. Safe in a signal handler. */
-void *signal_stack_worker(void);
+/* Returns the `carrier` that this thread gave to signal_stack_new, or NULL. Safe in a signal handler. */
+void *signal_stack_carrier(void);
 
 /* Provides the stack until the enclosing function returns. Every thread of dozor begins with this. */
-#define SIGNAL_STACK(worker)                                                                                 \
+#define SIGNAL_STACK(carrier)                                                                                \
     struct signal_stack *signal_stack_ __attribute__((cleanup(signal_stack_delete), unused)) =               \
-        signal_stack_new(worker)
+        signal_stack_new(carrier)
 
 #endif

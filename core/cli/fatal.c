@@ -17,6 +17,7 @@
 
 #include "base/signal_stack.h"
 #include "cli/cli.h"
+#include "sched/carrier.h"
 #include "sched/round.h"
 
 #define SCAN_WORDS   512u
@@ -179,7 +180,8 @@ static void print_signal(void)
 
 static void print_process(void)
 {
-    struct worker *w = signal_stack_worker();
+    const struct carrier *carrier = signal_stack_carrier();
+    struct worker *w = carrier ? carrier_running(carrier) : NULL;
     struct pid pid = w ? worker_running(w) : PID_NONE;
     if (pid_is_none(pid))
         return;

@@ -415,9 +415,11 @@ static int thread_start(void *ctx, struct worker *w)
     host_set_inside(host, true);
     block_sigpipe();
 
-    if (w->thread.index == THREAD_SYSTEM)
-        return start_system(host, &w->thread);
-    return vm_new(&w->thread, &host->vm_shared) ? OK : ERR_NOMEM;
+    if (w->thread.index != THREAD_SYSTEM)
+        return vm_new(&w->thread, &host->vm_shared) ? OK : ERR_NOMEM;
+
+    interrupt_open_thread(w, &host->vm_shared);
+    return start_system(host, &w->thread);
 }
 
 static void thread_stop(void *ctx, struct worker *w)

@@ -4,7 +4,7 @@
  * `pkg-config --cflags --libs dozor`.
  *
  * A *host* is a set of threads that run *processes*: Lua behaviours, C behaviours and supervisors. A *worker*
- * is a thread that runs behaviours. A *turn* is the handling of one message by one process. A program may
+ * runs behaviours, on one thread at a time. A *turn* is the handling of one message by one process. A program may
  * have several hosts, which share no state. A minimal program:
  *
  *     dz_host_options options;
@@ -25,6 +25,10 @@
  * Threads. Any thread may call the `dz_host_*` functions, unless a comment says otherwise. Only one thread at
  * a time may use a dz_reader or dz_builder. A dz_context is valid only in the callback that received it, and
  * only on that callback's thread.
+ *
+ * Workers and OS threads. A worker keeps one OS thread from the moment that it first runs a C behaviour or
+ * selector, or loads a C module, a registered function or the FFI. Such code may therefore use thread-local state.
+ * Other workers may change threads between turns, and so may the dz_done, dz_down and log callbacks.
  *
  * Callbacks. Callbacks run on the host's threads. The dz_done and dz_down callbacks of a host run one at a
  * time. The dz_event callbacks of a subscription also run one at a time. Other callbacks may run in parallel.

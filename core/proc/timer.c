@@ -33,7 +33,7 @@ void timer_start_lazy(struct thread *t, struct timer *timer, uint64_t timeout_ns
 }
 
 /* If the heap cannot grow, a timer stays in the lazy list and is retried in the next round. */
-static void arm_lazy(struct thread *t, uint64_t now_ns)
+void timers_arm(struct thread *t, uint64_t now_ns)
 {
     struct list *it = t->lazy.next;
     while (it != &t->lazy) {
@@ -50,7 +50,7 @@ unsigned timers_run(struct thread *t, uint64_t now_ns)
 {
     unsigned fired = 0;
     struct heap_node *node;
-    arm_lazy(t, now_ns);
+    timers_arm(t, now_ns);
 
     while ((node = heap_top(&t->timers)) != NULL && node->key <= now_ns) {
         heap_pop(&t->timers);

@@ -32,6 +32,8 @@ void timer_start_must(struct thread *t, struct timer *timer, uint64_t due_ns);
  * timers. A timer that is stopped before that check needs neither a clock read nor a heap operation. */
 void timer_start_lazy(struct thread *t, struct timer *timer, uint64_t timeout_ns);
 void timer_stop(struct thread *t, struct timer *timer);
+/* Arms the lazy timers. */
+void timers_arm(struct thread *t, uint64_t now_ns);
 /* Arms the lazy timers, then fires all timers that are due at now_ns. Returns the number fired. */
 unsigned timers_run(struct thread *t, uint64_t now_ns);
 /* Returns the time at which the next timer is due, or TIME_FOREVER if no timer is running. */

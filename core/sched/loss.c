@@ -178,8 +178,6 @@ void loss_replace(struct worker *system, struct worker *w)
 
     if (fresh)
         err = put_fresh(s, w, fresh);
-    if (!stopping && !err)
-        pthread_detach(w->id);
     uv_sem_post(&w->ended); /* a stopping scheduler waits for this in worker_join */
     pthread_mutex_unlock(&s->lock);
 

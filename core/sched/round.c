@@ -5,9 +5,8 @@
 
 #include "proc/inbox.h"
 
-#define LOOP_EVERY_NS 1000000u /* how often a busy thread polls its event loop */
-#define CLOCK_EVERY   8u       /* inbox messages between two clock reads on the system thread */
-#define TIMER_MAX_NS  2000u    /* the most time that the processes get in return for one fired timer */
+#define CLOCK_EVERY  8u    /* inbox messages between two clock reads on the system thread */
+#define TIMER_MAX_NS 2000u /* the most time that the processes get in return for one fired timer */
 
 /* --- turns --- */
 
@@ -61,8 +60,9 @@ static bool drain_inbox(struct worker *w)
             break;
     }
 
-    if (n > 0 && worker_is_system(w))
-        w->sched->standin.patience = STANDIN_PATIENCE; /* more messages are likely to follow */
+    w->lending.has_batch = n > 1;
+    if (n > 0)
+        w->lending.patience = LEND_PATIENCE; /* more messages are likely to follow */
     return n > 0;
 }
 
@@ -161,9 +161,14 @@ static bool catch_up(struct worker *w)
 
 bool sched_step(struct worker *w)
 {
+    return sched_step_at(w, env_now_ns(w->thread.rt->env));
+}
+
+bool sched_step_at(struct worker *w, uint64_t now)
+{
+    w->thread.now_ns = now;
     worker_wake_owed(w);
 
-    uint64_t now = worker_read_clock(w);
     /* The system thread has no long turns, and its heartbeats must not wait for a full inbox. */
     bool any = timers_next(&w->thread) <= now && !worker_is_system(w) && catch_up(w);
     any |= drain_inbox(w);
@@ -210,15 +215,26 @@ void worker_wake(struct worker *w)
 {
     /* seq_cst: pairs with the store in sleep_in_loop. Loading first means that producers do not write to this
      * cache line while the thread is awake. */
-    if (atomic_load_explicit(&w->asleep, memory_order_seq_cst) == 0)
+    if (atomic_load_explicit(&w->asleep, memory_order_seq_cst) == AWAKE)
         return;
-    if (atomic_exchange_explicit(&w->asleep, 0, memory_order_acq_rel) == 0)
+    if (atomic_exchange_explicit(&w->asleep, AWAKE, memory_order_acq_rel) == AWAKE)
         return;
 
     /* relaxed: see sleep_in_loop. */
     atomic_store_explicit(&w->waker_cpu, sched_getcpu(), memory_order_relaxed);
     atomic_store_explicit(&w->woken_ns, env_now_ns(w->sched->rt->env), memory_order_relaxed);
     wakeup_send(&w->wake);
+}
+
+void worker_wake_from(struct worker *from, struct worker *w)
+{
+    if (atomic_load_explicit(&w->asleep, memory_order_seq_cst) == AWAKE) /* seq_cst: as in worker_wake */
+        return;
+
+    const struct env *env = from->thread.rt->env;
+    uint64_t began = env_now_ns(env);
+    worker_wake(w);
+    from->lending.waking_ns += env_now_ns(env) - began;
 }
 
 void worker_wake_later(struct worker *from, uint32_t thread)
@@ -237,5 +253,5 @@ void worker_wake_owed(struct worker *from)
     owed->messages = 0;
     for (uint32_t i = 0; i < sizeof owed->threads / sizeof *owed->threads; i++)
         for (uint64_t *bits = &owed->threads[i]; *bits; *bits &= *bits - 1)
-            worker_wake(sched_worker(from->sched, i * 64 + (uint32_t)__builtin_ctzll(*bits)));
+            worker_wake_from(from, sched_worker(from->sched, i * 64 + (uint32_t)__builtin_ctzll(*bits)));
 }

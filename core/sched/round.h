@@ -2,7 +2,7 @@
  * processes for one time slice, and poll the event loop. If a timer is due, a worker also polls first, so that
  * no timeout overtakes an earlier arrival. The simulator has no threads: it calls sched_step directly, and no
  * event loop is polled.
- * Threads: the worker's own thread, unless a function states otherwise. */
+ * Threads: the thread that is running the worker, unless a function states otherwise. */
 #ifndef SCHED_ROUND_H
 #define SCHED_ROUND_H
 
@@ -11,6 +11,7 @@
 #define SLICE_TURNS     64u      /* maximum messages that one process handles before other processes run */
 #define SLICE_STRETCHES 1024u    /* maximum batches of consecutive turns (process runs) in one round */
 #define SLICE_NS        1000000u /* how long one scheduler round may spend running processes */
+#define LOOP_EVERY_NS   1000000u /* how often a busy thread polls its event loop */
 #define SLICE_LOOKS     16u      /* process runs between two reads of the clock; a power of two */
 #define SLICE_GLANCES   4u       /* process runs between two reads of the cheap, coarse clock */
 #define INBOX_BATCH     4096u    /* maximum inbox messages delivered in a round in which no timer is due */
@@ -20,6 +21,9 @@
 /* Wakes the thread if it is sleeping. The caller must first publish the work with seq_cst ordering. Any
  * thread. */
 void worker_wake(struct worker *w);
+/* Like worker_wake, during a round of `from`. Records how long the wakeup takes, because `w` may displace the caller
+ * from its core, and that time must not count towards the round (visit_step). */
+void worker_wake_from(struct worker *from, struct worker *w);
 /* Makes `from` wake `thread` at its next worker_wake_owed, or once it has delayed OWED_MESSAGES wakeups. In a burst
  * of messages, a receiver that shares the sender's core would otherwise displace it after every few. */
 void worker_wake_later(struct worker *from, uint32_t thread);
@@ -34,6 +38,8 @@ bool worker_has_work(struct worker *w);
 
 /* Runs one scheduler round without blocking. Returns true if any work was done. */
 bool sched_step(struct worker *w);
+/* Like sched_step, for a caller that has just read the clock. */
+bool sched_step_at(struct worker *w, uint64_t now_ns);
 /* Returns the time at which the thread's next timer is due, or TIME_FOREVER. */
 uint64_t sched_next_ns(struct worker *w);
 /* Calls `visit` for every process on this worker. `visit` may end the process but should not start any.

@@ -7,8 +7,9 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "proc/inbox.h"
+#include "sched/carrier.h"
 #include "sched/cores.h"
-#include "sched/standin.h"
+#include "sched/visit.h"
 #include "sched/worker.h"
 
 #define BUSIER_FACTOR         2u /* a worker is clearly busier if its load exceeds 2 * the least load + 32 */
@@ -17,15 +18,6 @@
 #define ROTATIONS_MAX         4096u /* when there are this many rotations, all begin again */
 
 /* --- ports --- */
-
-/* Returns false if the sending worker will run the system thread's round itself (standin.h). */
-static bool must_wake(struct thread *from, uint32_t thread, struct worker *w)
-{
-    if (from->index == THREAD_SYSTEM && thread != THREAD_SYSTEM)
-        standin_note_fed(w);
-    bool by_worker = from->index != THREAD_SYSTEM && from->index < THREADS_MAX;
-    return thread != THREAD_SYSTEM || !by_worker || !standin_leave(from);
-}
 
 /* The system thread has no long turns, so the sends and casts that it receives may wait for the end of its round. */
 static bool is_in_burst(const struct thread *from, const struct msg *msg)
@@ -52,15 +44,14 @@ static void post(void *ctx, struct thread *from, uint32_t thread, struct msg *ms
 
     /* The worker is looked up again, because it may have been replaced. A replacement that starts after this
      * point finds the message without being woken. */
-    if (must_wake(from, thread, sched_worker(s, thread))) {
-        if (may_wait)
-            worker_wake_later(worker_of_thread(from), thread);
-        else
-            worker_wake(sched_worker(s, thread));
-    }
+    struct worker *w = sched_worker(s, thread);
+    if (from->index >= THREADS_MAX)
+        worker_wake(w);
+    else
+        visit_or_wake(worker_of_thread(from), w, may_wait);
 
     if (kill)
-        watchdog_driver_note_kill(sched_worker(s, thread), target);
+        watchdog_driver_note_kill(w, target);
 }
 
 static uint32_t thread_count(const void *sched)
@@ -227,6 +218,7 @@ static void delete_all(struct sched *s)
 {
     for (uint32_t i = atomic_load_explicit(&s->count, memory_order_relaxed); i-- > 0;)
         worker_delete(sched_worker(s, i));
+    carrier_delete_all(s);
     pthread_mutex_destroy(&s->lock);
     pthread_mutex_destroy(&s->rotations.lock);
     map_fini(&s->rotations.next);

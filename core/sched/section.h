@@ -1,6 +1,6 @@
 /* section.h - tracks whether a worker's thread is inside the core, and can lock the thread out permanently.
  * Owns:    struct section of each worker.
- * Threads: enter and leave on the worker's own thread; close on any; is_empty on any, after close.
+ * Threads: enter and leave on the thread that runs the worker; close on any; is_empty on any, after close.
  * Fails:   never.
  *
  * A thread leaves the core to run the user's Lua or C code, which may never return. Another thread may end

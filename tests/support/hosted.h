@@ -74,6 +74,12 @@ static inline void hosted_sync(struct hosted *f)
 static inline void hosted_stop_clock(struct hosted *f)
 {
     f->stopped_ns = env_now_ns(&f->real);
+
+    /* A spin would never end, and its thread would miss the events of its loop. */
+    struct sched *s = &f->host->core.sched;
+    s->options.spin_us = 0;
+    for (uint32_t i = 0; i < atomic_load(&s->count); i++)
+        spin_init(&sched_worker(s, i)->spin, 0);
 }
 
 /* Advances the clock by `ms` at once. This affects the timers that were started before the call. */

@@ -26,12 +26,16 @@
 
 struct proc;
 struct vm;
+struct vm_shared;
+struct worker;
 
 /* Call both functions on the worker's thread: interrupt_open after the vm is created, and interrupt_close
  * before any part of the vm is freed. */
 void interrupt_open(struct vm *vm);
 void interrupt_close(struct vm *vm);
-/* Sends the signal, whose handler will run on the vm's thread. */
+/* Lets the calling thread receive the signal. The system thread needs that too, because it visits workers. */
+void interrupt_open_thread(struct worker *w, struct vm_shared *shared);
+/* Sends the signal to the thread that is running the vm. */
 void interrupt_signal(struct vm *vm);
 
 /* Replaces the standard functions that set hooks, or that mishandle a hook's error. */

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "proc/links.h"
+#include "sched/carrier.h"
 #include "sched/sched.h"
 #include "term/read.h"
 #include "term/term.h"
@@ -40,32 +41,30 @@ static struct pid receiver_of(struct vm_shared *shared)
     return slot ? (struct pid){table_node(slot), pid.slot, pid.gen} : PID_NONE;
 }
 
-static bool set_timer(const struct vm *vm, long period_ns)
+static bool set_timer(const struct carrier *c, long period_ns)
 {
     struct itimerspec every = {.it_interval.tv_nsec = period_ns, .it_value.tv_nsec = period_ns};
-    return vm->sampling.has_timer && timer_settime(vm->sampling.timer, 0, &every, NULL) == 0;
+    /* seq_cst: pairs with profile_open. Either `profile` finds the timer, or profile_open finds the receiver. */
+    bool has_timer = atomic_load_explicit(&c->has_profile_timer, memory_order_seq_cst);
+    return has_timer && timer_settime(c->profile_timer, 0, &every, NULL) == 0;
 }
 
-static void start_if_wanted(struct vm *vm)
+static void start_if_wanted(const struct carrier *c)
 {
-    if (!pid_is_none(receiver_of(vm->shared)))
-        set_timer(vm, PERIOD_NS);
+    if (!pid_is_none(receiver_of(c->vm_shared)))
+        set_timer(c, PERIOD_NS);
 }
 
-void profile_open(struct vm *vm)
+void profile_open(struct carrier *c, struct vm_shared *shared)
 {
     struct sigevent event = {
-        .sigev_notify = SIGEV_THREAD_ID, .sigev_signo = vm->interrupt.signal, .sigev_value.sival_ptr = vm};
-    event._sigev_un._tid = vm->interrupt.thread_id; /* older versions of glibc have no name for this field */
-    vm->sampling.has_timer = timer_create(CLOCK_THREAD_CPUTIME_ID, &event, &vm->sampling.timer) == 0;
-    start_if_wanted(vm);
-}
+        .sigev_notify = SIGEV_THREAD_ID, .sigev_signo = c->signal, .sigev_value.sival_ptr = c};
+    event._sigev_un._tid = c->thread_id; /* older versions of glibc have no name for this field */
+    c->vm_shared = shared;
 
-void profile_close(struct vm *vm)
-{
-    if (vm->sampling.has_timer)
-        timer_delete(vm->sampling.timer);
-    vm->sampling.has_timer = false;
+    bool has_timer = timer_create(CLOCK_THREAD_CPUTIME_ID, &event, &c->profile_timer) == 0;
+    atomic_store_explicit(&c->has_profile_timer, has_timer, memory_order_seq_cst); /* see set_timer */
+    start_if_wanted(c);
 }
 
 /* --- a sample --- */
@@ -207,24 +206,26 @@ static void hook(lua_State *L, lua_Debug *ar)
     end_sample(vm);
 }
 
-void profile_on_signal(struct vm *vm, unsigned periods)
+void profile_on_signal(const struct carrier *c, struct vm *vm, unsigned periods)
 {
-    struct sampling *s = &vm->sampling;
-    if (section_is_closed(&worker_of_thread(vm->thread)->section)) { /* the host may have been freed */
-        set_timer(vm, 0);
+    if (vm && section_is_closed(&worker_of_thread(vm->thread)->section)) { /* the host may have been freed */
+        set_timer(c, 0);
         return;
     }
 
     /* No hook runs during a finaliser, but compiled code keeps exiting for it, and may then never advance. */
-    if (G(vm->L)->hookmask & HOOK_GC)
+    if (vm && (G(vm->L)->hookmask & HOOK_GC))
         end_sample(vm);
 
-    if (pid_is_none(receiver_of(vm->shared))) {
-        set_timer(vm, 0);
-        start_if_wanted(vm); /* another profile may just have begun */
+    if (pid_is_none(receiver_of(c->vm_shared))) {
+        set_timer(c, 0);
+        start_if_wanted(c); /* another profile may just have begun */
         return;
     }
+    if (!vm)
+        return;
 
+    struct sampling *s = &vm->sampling;
     atomic_fetch_add_explicit(&vm->shared->profiler.periods, periods, memory_order_relaxed);
     lua_Hook present = lua_gethook(vm->L);
     /* A Lua state has only one hook, and a sample must not replace another one. */
@@ -244,7 +245,7 @@ void profile_on_signal(struct vm *vm, unsigned periods)
 
 /* --- for Lua --- */
 
-/* profile() -> the length of a period in ms, and the number of workers that cannot be sampled. The calling
+/* profile() -> the length of a period in ms, and the number of threads that cannot be sampled. The calling
  * process gets the samples until it exits. */
 static int profile(lua_State *L)
 {
@@ -255,14 +256,10 @@ static int profile(lua_State *L)
     /* seq_cst: pairs with receiver_of. */
     atomic_store_explicit(&shared->profiler.receiver, table_key(vm_self(L)->pid), memory_order_seq_cst);
 
-    uint32_t count = atomic_load_explicit(&shared->sched->count, memory_order_acquire);
-    for (uint32_t i = THREAD_WORKER; i < count; i++) {
-        struct worker *w = sched_worker(shared->sched, i);
-        pthread_mutex_lock(&w->watched.lock);
-        if (w->watched.on && !w->watched.given_up)
-            missed += !set_timer(w->thread.vm, PERIOD_NS);
-        pthread_mutex_unlock(&w->watched.lock);
-    }
+    /* seq_cst: these loads pair with carrier_new and carrier_begin. A thread that they miss finds the receiver. */
+    const struct carrier *c = atomic_load_explicit(&shared->sched->carriers, memory_order_seq_cst);
+    for (; c; c = c->next)
+        missed += atomic_load_explicit(&c->is_alive, memory_order_seq_cst) && !set_timer(c, PERIOD_NS);
 
     lua_pushnumber(L, PERIOD_NS / 1e6);
     lua_pushnumber(L, missed);

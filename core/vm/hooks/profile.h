@@ -1,20 +1,22 @@
 /* profile.h - samples the Lua code of a host's workers, for `dozor profile`.
- * Owns:    one kernel timer for each vm, which counts the CPU time of the worker's thread. It runs only while
+ * Owns:    one kernel timer for each thread of the scheduler, which counts its CPU time. It runs only while
  *          the process that receives the samples is alive.
- * Threads: the owning worker.
- * Fails:   a worker for which the kernel refuses a timer is not sampled; core.profile counts such workers.
+ * Threads: the timer's own thread.
+ * Fails:   a thread for which the kernel refuses a timer is not sampled; core.profile counts such threads.
  *
  * The timer raises the signal of interrupt.h, whose handler sets a hook that takes one sample. To interrupt.c
  * that hook is a user's hook, so the watchdog takes precedence. */
 #ifndef VM_HOOKS_PROFILE_H
 #define VM_HOOKS_PROFILE_H
 
+struct carrier;
 struct vm;
+struct vm_shared;
 
-/* Call profile_open once the vm's signal is known, and profile_close before any part of the vm is freed. */
-void profile_open(struct vm *vm);
-void profile_close(struct vm *vm);
-/* Handles the timer's signal, which stands for this many periods. Async-signal-safe. */
-void profile_on_signal(struct vm *vm, unsigned periods);
+/* Call it on the carrier's thread, once its signal is known. The timer is deleted with the carrier. */
+void profile_open(struct carrier *c, struct vm_shared *shared);
+/* Handles the timer's signal, which stands for this many periods. `vm` is that of the worker that the thread is
+ * running, or NULL. Async-signal-safe. */
+void profile_on_signal(const struct carrier *c, struct vm *vm, unsigned periods);
 
 #endif

@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "proc/spawn.h"
+#include "sched/carrier.h"
 #include "vm/codec/decode.h"
 #include "vm/codec/encode.h"
 #include "vm/state/error.h"
@@ -27,7 +28,7 @@ static void encode_arguments(lua_State *L, int count, struct buf *out)
 }
 
 /* Raises the message that the C function returned in `value`, or else the description of its error code. */
-static int raise(lua_State *L, int err, const struct buf *value)
+static int raise_failure(lua_State *L, int err, const struct buf *value)
 {
     struct read r;
     const char *text;
@@ -56,7 +57,7 @@ static int call(lua_State *L)
     vm_note_needs_host(L); /* the function may use its host, which a check never starts */
     int err = shared->call_function(shared->ctx, lua_touserdata(L, lua_upvalueindex(1)), value);
     if (err)
-        return raise(L, err, value);
+        return raise_failure(L, err, value);
 
     if (!value->len)
         return 0;
@@ -84,6 +85,7 @@ static int find_module(lua_State *L)
         return 1;
     }
 
+    worker_pin(worker_of_thread(vm_thread(L)));
     if (module.open) {
         lua_pushcfunction(L, module.open);
         return 1;
@@ -93,6 +95,13 @@ static int find_module(lua_State *L)
     lua_pushcclosure(L, call, 1);
     lua_pushcclosure(L, give, 1);
     return 1;
+}
+
+/* pin_worker() keeps the worker on its OS thread from now on */
+static int pin_worker(lua_State *L)
+{
+    worker_pin(worker_of_thread(vm_thread(L)));
+    return 0;
 }
 
 /* --- C behaviours that are durable or are units of failover --- */
@@ -221,6 +230,10 @@ static int constants(lua_State *L)
     return 1;
 }
 
-const luaL_Reg lib_program[] = {{"find_module", find_module}, {"describe_native", describe_native},
-                                {"run_native", run_native},   {"gateway", gateway},
-                                {"constants", constants},     {NULL, NULL}};
+const luaL_Reg lib_program[] = {{"find_module", find_module},
+                                {"describe_native", describe_native},
+                                {"run_native", run_native},
+                                {"gateway", gateway},
+                                {"constants", constants},
+                                {"pin_worker", pin_worker},
+                                {NULL, NULL}};

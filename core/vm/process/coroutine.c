@@ -1,18 +1,14 @@
 #include "vm/process/coroutine.h"
 
 #include <lj_ctype.h>
-#include <pthread.h>
 
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "sched/carrier.h"
 #include "vm/state/error.h"
 #include "vm/process/lib_trace.h"
 #include "vm/process/unsent.h"
-
-/* A coroutine is resumed only within this fraction of the thread's C stack. It may need all the rest, because
- * only its own Lua stack limits how deeply it nests C functions (STACK_BYTES in sched/worker.c). */
-#define RESUME_STACK_DIVISOR 16u
 
 /* A larger stack is not recycled: it would waste memory, and may reach into the reserve (hooks/interrupt.c). */
 #define RECYCLED_SLOTS_MAX 1024u
@@ -196,10 +192,13 @@ void co_recycle(struct vm *vm, struct co *co)
     add_to_pool(vm, co);
 }
 
-/* resumer() -> the running coroutine, or nothing if the C stack has grown below the address in upvalue 1 */
+/* resumer() -> the running coroutine, or nothing if the C stack is too full. Upvalue 1 is the limit for a
+ * scheduler without threads. */
 static int resumer(lua_State *L)
 {
-    uintptr_t lowest = (uintptr_t)curr_func(L)->c.upvalue[0].n;
+    const struct vm *vm = G(L)->allocd;
+    const struct carrier *c = worker_carrier(worker_of_thread(vm->thread));
+    uintptr_t lowest = c ? c->stack_floor : (uintptr_t)curr_func(L)->c.upvalue[0].n;
     if ((uintptr_t)__builtin_frame_address(0) < lowest)
         return 0;
     lua_pushthread(L);
@@ -208,16 +207,6 @@ static int resumer(lua_State *L)
 
 void co_push_resumer(lua_State *L)
 {
-    uintptr_t here = (uintptr_t)__builtin_frame_address(0), lowest = 0;
-    pthread_attr_t attributes;
-    if (pthread_getattr_np(pthread_self(), &attributes) == 0) { /* the main thread needs /proc for this */
-        void *end;
-        size_t size;
-        pthread_attr_getstack(&attributes, &end, &size);
-        pthread_attr_destroy(&attributes);
-        lowest = here - (here - (uintptr_t)end) / RESUME_STACK_DIVISOR;
-    }
-
-    lua_pushnumber(L, (lua_Number)lowest);
+    lua_pushnumber(L, (lua_Number)carrier_stack_floor());
     lua_pushcclosure(L, resumer, 1);
 }

@@ -14,7 +14,7 @@ local LIBRARIES = { "bit", "coroutine", "debug", "io", "math", "os", "string", "
 --- of standard functions, so that the copies include them.
 function M.capture()
   for name, value in pairs(_G) do
-    rawset(M.own, name, value)
+    if name ~= "require" then rawset(M.own, name, value) end -- see `install` in release/modules.lua
   end
   for _, name in ipairs(LIBRARIES) do
     M.own[name] = util.merge({}, _G[name])

@@ -220,9 +220,18 @@ local function guard_stream_state(operation, fn)
   end
 end
 
+-- These change or name the calling OS thread. The last one needs a later libuv than 1.44.
+local CONCERNS_THREAD = util.set_of { "os_setpriority", "thread_self", "getrusage_thread" }
+
 --- Wraps a luv function, so that its callbacks and the handle that it creates belong to the calling process.
 local function wrap(name, fn)
   if name == "spawn" then return spawn end
+  if CONCERNS_THREAD[name] then
+    return function(...)
+      core.pin_worker()
+      return fn(...)
+    end
+  end
   if name == "new_thread" then
     return function(...) return track_thread(fn(...)) end -- its function runs in another Lua state
   end

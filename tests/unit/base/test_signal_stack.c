@@ -23,16 +23,16 @@ static int restore_stack(void **state)
     return sigaltstack(&original, NULL);
 }
 
-static void stack_names_its_worker_and_is_freed_with_its_scope(void **state)
+static void stack_names_its_carrier_and_is_freed_with_its_scope(void **state)
 {
     stack_t stack;
     {
         SIGNAL_STACK(state);
-        assert_ptr_equal(signal_stack_worker(), state);
+        assert_ptr_equal(signal_stack_carrier(), state);
         assert_int_equal(sigaltstack(NULL, &stack), 0);
         assert_int_equal(msync(stack.ss_sp, stack.ss_size, MS_ASYNC), 0);
     }
-    assert_null(signal_stack_worker());
+    assert_null(signal_stack_carrier());
     assert_int_equal(msync(stack.ss_sp, stack.ss_size, MS_ASYNC), -1);
 }
 
@@ -42,7 +42,7 @@ static void existing_stack_stays_installed(void **state)
     struct signal_stack *second = signal_stack_new(NULL);
     assert_null(second);
     signal_stack_delete(&second);
-    assert_ptr_equal(signal_stack_worker(), state);
+    assert_ptr_equal(signal_stack_carrier(), state);
 }
 
 static void only_the_signals_of_faults_are_unblocked(void **state)
@@ -60,7 +60,7 @@ static void only_the_signals_of_faults_are_unblocked(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(stack_names_its_worker_and_is_freed_with_its_scope),
+        cmocka_unit_test(stack_names_its_carrier_and_is_freed_with_its_scope),
         cmocka_unit_test(existing_stack_stays_installed),
         cmocka_unit_test(only_the_signals_of_faults_are_unblocked),
     };

@@ -14,6 +14,7 @@
 
 #include "base/signal_stack.h"
 #include "cli/fatal.h"
+#include "sched/carrier.h"
 
 static char report[16384];
 
@@ -28,7 +29,8 @@ static int crash(int number, void (*before)(int), void *worker)
         dup2(fileno(output), STDERR_FILENO);
         setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
         sigaltstack(&(stack_t){.ss_flags = SS_DISABLE}, NULL);
-        SIGNAL_STACK(worker);
+        struct carrier carrier = {.running = worker};
+        SIGNAL_STACK(&carrier);
         signal(SIGSEGV, before);
         fatal_install();
         raise(number);

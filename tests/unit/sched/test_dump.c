@@ -1,6 +1,7 @@
 /* test_dump.c - the dump of every thread's activity while one thread is stuck. */
 #include "stuck_worker.h"
 
+#include "sched/carrier.h"
 #include "sched/dump.h"
 
 static void dump_lists_each_thread_and_its_running_process(void **state)
@@ -44,7 +45,7 @@ static void dump_does_not_interrupt_a_blocked_thread(void **state)
     wait_until(atomic_load(&sched_worker(&s->world.sched, 2)->turn) == 0);
     char asleep[64];
     snprintf(asleep, sizeof asleep, "thread %d  dozor worker 1, state S",
-             sched_worker(&s->world.sched, 1)->watched.thread_id);
+             worker_carrier(sched_worker(&s->world.sched, 1))->thread_id);
     wait_until(dump_says(s, asleep));
 
     atomic_store(&s->reports, 0);

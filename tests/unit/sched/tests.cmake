@@ -1,2 +1,2 @@
-dz_unit_test(sched alarm cores dump watchdog_driver loss round system_processes sched section spin standin watchdog worker LABELS tsan)
 dz_unit_test(sched cgroups)
+dz_unit_test(sched alarm carrier cores dump watchdog_driver loss round system_processes sched section spin visit watchdog worker LABELS tsan)

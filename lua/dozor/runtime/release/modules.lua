@@ -338,6 +338,7 @@ end
 ---@param copy dozor.runtime.Copy
 function M.require_for(copy)
   local function require(name)
+    if name == "ffi" then core.pin_worker() end
     local value = copy.required[name] and (copy.release and copy.release.modules or loaded)[name]
     if value then return value end
     return require_by(copy, name)
@@ -362,8 +363,13 @@ end
 local function observe_ffi()
   local ffi = require "ffi"
   local cdef, metatype, is_declared = ffi.cdef, ffi.metatype, {}
+  local own_globals = debug.getfenv(observe_ffi)
 
   function ffi.cdef(text, ...)
+    -- User code may have taken the FFI from `package.loaded`, without `require`.
+    local caller = debug.getinfo(2, "f")
+    if not caller or debug.getfenv(caller.func) ~= own_globals then core.pin_worker() end
+
     -- Functions and variables can be declared again. A type needs `typedef` or a body.
     local has_types = type(text) == "string" and (text:find "{" or text:find "%f[%w_]typedef%f[^%w_]")
     local is_candidate = has_types and is_candidate_loading()
@@ -486,8 +492,19 @@ local function hide_environments()
 end
 ---@diagnostic enable: duplicate-set-field
 
+--- Returns a searcher that pins the worker when it finds a C module. `require` cannot do that, because it
+--- sees a Lua function if another searcher has wrapped the loader.
+local function pinning(searcher)
+  return function(name)
+    local found = searcher(name)
+    if type(found) == "function" then core.pin_worker() end
+    return found
+  end
+end
+
 local function replace_searchers()
-  local search_native = package.loaders[C_SEARCHER]
+  local search_native = pinning(package.loaders[C_SEARCHER])
+  package.loaders[C_SEARCHER + 1] = pinning(package.loaders[C_SEARCHER + 1]) -- finds `a.b` in `a.so`
   package.loaders[LUA_SEARCHER] = function(name) return (is_bypassed and search_disk or search)(name) end
 
   package.loaders[C_SEARCHER] = function(name)
@@ -512,7 +529,13 @@ function M.install(standard_require)
   observe_ffi()
   observe_files()
   hide_environments()
-  return function(name) return require_by(nil, name) end
+
+  -- The FFI can call foreign code. dozor's own modules call none that has thread-local state.
+  rawset(getfenv(1), "require", function(name) return require_by(nil, name) end)
+  return function(name)
+    if name == "ffi" then core.pin_worker() end
+    return require_by(nil, name)
+  end
 end
 
 --- Makes this worker bypass the snapshot, and read every file from the disk. `dozor check` needs this,

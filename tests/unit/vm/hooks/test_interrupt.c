@@ -2,6 +2,7 @@
  * itself. */
 #include <unistd.h>
 #include "../machine.h"
+#include "sched/carrier.h"
 #include "vm/hooks/interrupt.h"
 #include "vm/state/state.h"
 
@@ -25,9 +26,21 @@ static int is_inside(lua_State *L)
     return 1;
 }
 
+/* The machine has no threads, so the test's own thread becomes the worker's carrier. */
+static struct carrier *carry(struct vm *vm)
+{
+    struct worker *w = worker_of_thread(vm->thread);
+    struct carrier *c = carrier_new(w);
+    carrier_begin(c);
+    interrupt_open_thread(w, vm->shared);
+    atomic_store(&c->is_alive, false); /* so that it is freed with the machine */
+    return c;
+}
+
 static struct machine *interruptible(void)
 {
     struct machine *m = machine_new();
+    carry(machine_vm(m, 1));
     lua_State *L = vm_main(machine_vm(m, 1));
     lua_pushlightuserdata(L, m);
     lua_pushcclosure(L, interrupt, 1);
@@ -178,14 +191,14 @@ static void deferred_memory_check_runs_in_the_next_turn(void **state)
     machine_delete(m);
 }
 
-static void a_state_knows_its_thread_and_signal(void **state)
+static void a_carrier_knows_its_thread_and_signal(void **state)
 {
     (void)state;
     struct machine *m = interruptible();
-    struct interrupt *x = &machine_vm(m, 1)->interrupt;
+    struct carrier *x = worker_carrier(worker_of_thread(machine_vm(m, 1)->thread));
     assert_int_equal(x->thread_id, getpid());
     assert_int_not_equal(x->signal, 0);
-    assert_int_equal(x->signal, machine_vm(m, 2)->interrupt.signal);
+    assert_int_equal(x->signal, carry(machine_vm(m, 2))->signal);
     assert_false(vm_is_lost(machine_vm(m, 1)));
     machine_delete(m);
 }
@@ -201,7 +214,7 @@ int main(void)
         cmocka_unit_test(an_armed_hook_without_a_reason_is_disarmed),
         cmocka_unit_test(between_two_messages_a_worker_is_inside_the_core),
         cmocka_unit_test(deferred_memory_check_runs_in_the_next_turn),
-        cmocka_unit_test(a_state_knows_its_thread_and_signal),
+        cmocka_unit_test(a_carrier_knows_its_thread_and_signal),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,490 @@
+#include "sched/visit.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <string.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+
+#include "sched/carrier.h"
+#include "sched/round.h"
+
+static constexpr uint64_t AVERAGE_OF = 8;  /* rounds */
+static constexpr uint32_t WATCH_AFTER = 8; /* wakeups of one worker by the system thread */
+static constexpr uint64_t NS_PER_MS = 1000000;
+static constexpr uint64_t NS_PER_S = 1000000000;
+
+static uint64_t later_of(uint64_t a_ns, uint64_t b_ns)
+{
+    return a_ns > b_ns ? a_ns : b_ns;
+}
+
+/* --- who holds a worker --- */
+
+/* The values of `holder`. A smaller value means that a visitor holds the worker, and is the thread index of the
+ * visitor's home, which the sleeper may take in exchange. */
+enum : uint32_t {
+    HELD_AT_HOME = THREADS_MAX, /* by the thread whose home it is */
+    HELD_BY_NOBODY,             /* the worker is lent, and has no visitor */
+    HELD_BRIEFLY, /* by a visitor that cannot give up its home; only the system thread has such */
+};
+
+static uint32_t as_visitor(const struct carrier *c)
+{
+    return worker_is_pinned(c->home) ? HELD_BRIEFLY : c->home->thread.index;
+}
+
+static bool change_holder(struct worker *w, uint32_t from, uint32_t to)
+{
+    /* acq_rel: the next holder sees the previous holder's writes, both to this worker and to its own home. */
+    return atomic_compare_exchange_strong_explicit(&w->lending.holder, &from, to, memory_order_acq_rel,
+                                                   memory_order_relaxed);
+}
+
+/* Tries to take a lent worker for a visit. The sleeper may take the thread's home at any time afterwards, so the
+ * thread leaves its home first. */
+static bool try_to_enter(struct carrier *c, struct worker *w, uint32_t visitor)
+{
+    carrier_leave(c, c->home);
+
+    bool has_entered = change_holder(w, HELD_BY_NOBODY, visitor);
+    carrier_enter(c, has_entered ? w : c->home);
+    return has_entered;
+}
+
+/* Ends a visit. Returns false, and remains in `w`, if the sleeper has taken the thread's home. */
+static bool try_to_return(struct carrier *c, struct worker *w, uint32_t visitor)
+{
+    carrier_leave(c, w);
+
+    bool has_returned = change_holder(w, visitor, HELD_BY_NOBODY);
+    carrier_enter(c, has_returned ? c->home : w);
+    return has_returned;
+}
+
+/* Ends the loan of `w`. Returns the worker that the sleeper holds afterwards: `w`, or the home of its visitor. */
+static struct worker *take_back(struct worker *w)
+{
+    for (;;) {
+        /* relaxed: change_holder confirms the value. */
+        uint32_t holder = atomic_load_explicit(&w->lending.holder, memory_order_relaxed);
+        ASSERT(holder != HELD_AT_HOME);
+
+        if (holder == HELD_BRIEFLY) /* `w` is the system thread, so the visit will end soon */
+            nanosleep(&(struct timespec){.tv_nsec = 20000}, nullptr);
+        else if (change_holder(w, holder, HELD_AT_HOME))
+            return holder == HELD_BY_NOBODY ? w : sched_worker(w->sched, holder);
+    }
+}
+
+/* --- the nudge --- */
+
+/* The timer is not in the worker's loop, because a visitor that polls the loop would swallow its event. */
+int visit_init(struct worker *w)
+{
+    atomic_init(&w->lending.holder, HELD_AT_HOME);
+    w->lending.nudge = -1;
+    if (!w->sched->options.threads)
+        return 0;
+
+    w->lending.nudge = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
+    return w->lending.nudge < 0 ? uv_translate_sys_error(errno) : 0;
+}
+
+void visit_fini(struct worker *w)
+{
+    ASSERT(atomic_load_explicit(&w->lending.holder, memory_order_relaxed) == HELD_AT_HOME);
+    if (w->lending.nudge >= 0)
+        close(w->lending.nudge);
+}
+
+/* Returns when the nudge expires, or 0. If it returns a time, the sleeper has yet to wake and look for work. */
+static uint64_t nudge_due_ns(const struct worker *w)
+{
+    /* seq_cst: pairs with clear_nudge. */
+    return atomic_load_explicit(&w->lending.nudge_ns, memory_order_seq_cst);
+}
+
+/* Makes the nudge expire in between half of NUDGE_NS and all of it. `now_ns` may be stale. Any thread. */
+static void restart_nudge(struct worker *w, uint64_t now_ns)
+{
+    if (nudge_due_ns(w) > now_ns + NUDGE_NS / 2) /* saves the system call in all but a few visits */
+        return;
+
+    /* seq_cst: pairs with nudge_due_ns. The store comes first, so that it cannot follow the clear_nudge of this
+     * very expiry. */
+    atomic_store_explicit(&w->lending.nudge_ns, now_ns + NUDGE_NS, memory_order_seq_cst);
+    int err =
+        timerfd_settime(w->lending.nudge, 0, &(struct itimerspec){.it_value.tv_nsec = NUDGE_NS}, nullptr);
+    ASSERT(!err);
+}
+
+/* Makes sure that the sleeper wakes within NUDGE_NS. Any thread. */
+static void set_nudge(struct worker *w, uint64_t now_ns)
+{
+    /* Only visit_watch postpones the nudge of a watched worker, so that a watch ends once the watcher has no
+     * events to handle, or is too busy for them. relaxed: the sleeper wakes in time in either case. */
+    bool is_watched = atomic_load_explicit(&w->lending.watcher, memory_order_relaxed) != nullptr;
+    if (!is_watched || nudge_due_ns(w) == 0)
+        restart_nudge(w, now_ns);
+}
+
+static void clear_nudge(struct worker *w)
+{
+    uint64_t expiries;
+    (void)!read(w->lending.nudge, &expiries, sizeof expiries);
+    atomic_store_explicit(&w->lending.nudge_ns, 0, memory_order_seq_cst); /* pairs with nudge_due_ns */
+}
+
+/* --- the pace of a worker --- */
+
+/* A sample is capped, so that one long round, or a preemption, does not take an average over its limit. */
+static void add_sample(uint64_t *average_ns, uint64_t from_ns, uint64_t to_ns, uint64_t limit_ns)
+{
+    uint64_t ns = later_of(from_ns, to_ns) - from_ns;
+    uint64_t cap_ns = limit_ns * AVERAGE_OF / 2;
+    *average_ns += (ns < cap_ns ? ns : cap_ns) / AVERAGE_OF - *average_ns / AVERAGE_OF;
+}
+
+uint64_t visit_step(struct worker *w, uint64_t now_ns)
+{
+    struct lending *l = &w->lending;
+    section_enter(&w->section); /* blocks forever if the watchdog has abandoned this worker */
+    ASSERT(worker_is_here(w));
+
+    now_ns = later_of(now_ns, w->thread.now_ns);
+    if (l->posted_ns == 0 && l->small_round_ns < TINY_NS) /* close enough, and saves a reading of the clock */
+        l->posted_ns = now_ns;
+
+    bool has_worked = sched_step_at(w, now_ns);
+    uint64_t end_ns = worker_read_clock(w);
+
+    /* Wakeups do not count, or they would keep the rounds too long for the visits that replace them. */
+    uint64_t own_end_ns = end_ns - l->waking_ns;
+    if (has_worked) {
+        add_sample(&l->round_ns, now_ns, own_end_ns, BRIEF_NS);
+        add_sample(&l->small_round_ns, now_ns, own_end_ns, TINY_NS);
+    }
+    if (has_worked && l->posted_ns)
+        add_sample(&l->lag_ns, l->posted_ns, own_end_ns, LAG_NS);
+    l->posted_ns = l->waking_ns = 0;
+    return end_ns;
+}
+
+bool visit_may_lend(const struct worker *w)
+{
+    const struct lending *l = &w->lending;
+    /* A visitor neither stops a worker nor renews its state. relaxed: the next visit looks again. */
+    bool is_ending =
+        atomic_load_explicit(&w->stopping, memory_order_relaxed) || !pid_is_none(w->renews_after);
+    bool needs_its_thread = is_ending || worker_is_pinned(w) || visit_is_watcher(w);
+    return l->patience > 0 && l->round_ns < BRIEF_NS && !needs_its_thread;
+}
+
+/* True if a receiver would gain from running beside the sender, instead of after it. */
+static bool runs_on_after_sending(struct worker *from)
+{
+    const struct lending *l = &from->lending;
+    bool has_more_work = l->has_batch || !list_empty(&from->thread.runq) || !mpsc_empty(&from->inbox->queue);
+    return l->lag_ns >= LAG_NS || (has_more_work && l->small_round_ns >= TINY_NS);
+}
+
+/* --- the sender --- */
+
+static bool may_visit(const struct carrier *c, const struct worker *w)
+{
+    return worker_is_system(w) || !worker_is_pinned(c->home);
+}
+
+/* Returns false if the caller must wake `w` instead. */
+static bool add_visit(struct carrier *c, struct worker *w, uint64_t now_ns)
+{
+    /* If a listed worker has no nudge any more, the nudge has expired. So this round is a long one. */
+    for (uint32_t i = 0; i < c->due_count; i++)
+        if (c->due[i] == w)
+            return nudge_due_ns(w) != 0;
+    if (c->due_count == VISITS_MAX)
+        return false;
+
+    c->due[c->due_count++] = w;
+    set_nudge(w, now_ns);
+    return true;
+}
+
+/* Returns false if the caller must wake `w` instead. */
+static bool plan_visit(struct worker *from, struct worker *w)
+{
+    struct lending *l = &from->lending;
+    if (!l->is_open || !may_visit(worker_carrier(from), w))
+        return false;
+    ASSERT(worker_is_here(from));
+
+    if (l->posted_ns == 0)
+        l->posted_ns = env_now_ns(from->thread.rt->env);
+    if (runs_on_after_sending(from))
+        return false;
+
+    /* seq_cst: as in worker_wake. */
+    if (atomic_load_explicit(&w->asleep, memory_order_seq_cst) == ASLEEP_LENT)
+        return add_visit(worker_carrier(from), w, l->posted_ns);
+
+    /* relaxed: a hint. Loading first keeps the cache line shared. */
+    if (!atomic_load_explicit(&w->lending.was_missed, memory_order_relaxed))
+        atomic_store_explicit(&w->lending.was_missed, true, memory_order_relaxed);
+    return false;
+}
+
+/* Counts the rounds in quick succession in which the system thread has sent a message to this idle worker, and
+ * could not visit it. Such a worker becomes the watcher. */
+static void note_fed(struct worker *system, struct worker *w)
+{
+    struct lending *l = &system->lending;
+    /* relaxed: a hint. A reply to the visitor's own home wakes no thread. */
+    if (atomic_load_explicit(&w->turn, memory_order_relaxed) != 0 || w == worker_carrier(system)->home)
+        return;
+
+    uint64_t now_ns = system->thread.now_ns;
+    if (l->fed != w || now_ns - l->fed_ns >= NUDGE_NS)
+        l->fed_count = 0;
+    else if (now_ns != l->fed_ns)
+        l->fed_count++;
+    l->fed = w;
+    l->fed_ns = now_ns;
+
+    if (l->fed_count >= WATCH_AFTER)
+        l->patience = LEND_PATIENCE;
+}
+
+void visit_or_wake(struct worker *from, struct worker *w, bool may_wait)
+{
+    if (plan_visit(from, w))
+        return;
+
+    if (worker_is_system(from) && from->lending.is_open && w != from)
+        note_fed(from, w);
+    if (may_wait)
+        worker_wake_later(from, w->thread.index);
+    else
+        worker_wake_from(from, w);
+}
+
+/* --- the visitor --- */
+
+/* Runs a round of `w`, and whatever that has left for its event loop, such as a watcher to register. A timer that
+ * is due later needs no care, because the sleeper wakes soon after the last visit. */
+static void run_guest_round(struct worker *w, uint64_t now_ns)
+{
+    if (now_ns >= w->next_loop_ns)
+        uv_update_time(&w->loop);
+    visit_step(w, now_ns);
+
+    if (uv_backend_timeout(&w->loop) == 0) {
+        uv_run(&w->loop, UV_RUN_NOWAIT);
+        worker_read_clock(w);
+    }
+    timers_arm(&w->thread, w->thread.now_ns);
+}
+
+/* Puts the visited worker back to sleep, and returns the thread to its home. Returns false if the sleeper has
+ * taken that home. */
+static bool end_visit(struct carrier *c, struct worker *w, uint32_t visitor, uint64_t now_ns)
+{
+    /* seq_cst: as in sleep_in_loop (worker.c). */
+    bool may_lend = visit_may_lend(w);
+    atomic_store_explicit(&w->asleep, may_lend ? ASLEEP_LENT : ASLEEP, memory_order_seq_cst);
+    bool has_work = worker_has_work(w) || timers_next(&w->thread) <= now_ns || !pid_is_none(w->renews_after);
+
+    if (!try_to_return(c, w, visitor)) {
+        atomic_store_explicit(&w->asleep, AWAKE, memory_order_seq_cst);
+        return false;
+    }
+
+    if (has_work && !(may_lend && add_visit(c, w, now_ns)))
+        worker_wake(w);
+    return true;
+}
+
+/* Runs a worker that the thread has just entered as this `visitor`. Returns the time afterwards. */
+static uint64_t stay(struct carrier *c, struct worker *w, uint32_t visitor, uint64_t now_ns)
+{
+    set_nudge(w, now_ns);
+    if (pid_is_none(w->renews_after)) /* otherwise a new process could start in the old state */
+        run_guest_round(w, now_ns);
+    now_ns = later_of(now_ns, w->thread.now_ns);
+
+    /* A worker that has just been pinned stays with this thread. Its nudge makes the sleeper take our home. */
+    if (worker_is_pinned(w) || !end_visit(c, w, visitor, now_ns)) {
+        ASSERT(visitor != HELD_BRIEFLY);
+        w->next_loop_ns = 0; /* the sleeper may have woken for an event of this loop */
+        carrier_settle(c);
+    }
+    return now_ns;
+}
+
+static uint64_t visit(struct carrier *c, struct worker *w, uint64_t now_ns)
+{
+    /* The thread that clears `asleep` must make sure that the worker runs. seq_cst: as in worker_wake. */
+    if (atomic_exchange_explicit(&w->asleep, AWAKE, memory_order_seq_cst) == AWAKE)
+        return now_ns;
+
+    uint32_t visitor = as_visitor(c);
+    if (try_to_enter(c, w, visitor))
+        return stay(c, w, visitor, now_ns);
+
+    wakeup_send(&w->wake);
+    return now_ns;
+}
+
+/* True once several workers have been ready for BRIEF_NS without a break. They then deserve a core each. */
+static bool is_crowded(struct carrier *c, uint64_t now_ns)
+{
+    if (c->due_count == 1 && !worker_has_work(c->home))
+        c->crowded_ns = 0;
+    else if (c->crowded_ns == 0)
+        c->crowded_ns = now_ns;
+    return c->crowded_ns != 0 && now_ns > c->crowded_ns + BRIEF_NS;
+}
+
+uint64_t visit_due(struct carrier *c, uint64_t now_ns)
+{
+    if (c->due_count == 0) {
+        c->crowded_ns = 0;
+        return now_ns;
+    }
+
+    /* The thread may carry a conversation of other workers for a long time, and would otherwise be asleep in its
+     * home's loop. So it polls that loop every BRIEF_NS. */
+    if (now_ns + LOOP_EVERY_NS - BRIEF_NS >= c->home->next_loop_ns)
+        c->home->next_loop_ns = 0;
+
+    /* The visits that these ones cause wait for another round of the home. */
+    for (uint32_t left = c->due_count; left > 0; left--) {
+        struct worker *w = c->due[0];
+        bool must_wake = is_crowded(c, now_ns) || !may_visit(c, w);
+        c->due_count--;
+        memmove(c->due, c->due + 1, c->due_count * sizeof(struct worker *));
+
+        if (must_wake)
+            worker_wake(w);
+        else
+            now_ns = visit(c, w, now_ns);
+    }
+    return now_ns;
+}
+
+/* --- the sleeper --- */
+
+/* Returns how long the sleeper may wait, or TIME_FOREVER. libuv rounds that up to whole milliseconds, so that timers
+ * share wakeups. After a nudge, the rounding would delay a timer that a visit has started by a millisecond. */
+static uint64_t sleep_limit_ns(const struct worker *w)
+{
+    int timeout_ms = uv_backend_timeout(&w->loop);
+    uint64_t rounded_ns = timeout_ms < 0 ? TIME_FOREVER : (uint64_t)timeout_ms * NS_PER_MS;
+    if (!w->lending.was_nudged || w->alarm_due_ns == TIME_FOREVER)
+        return rounded_ns;
+
+    uint64_t exact_ns = w->alarm_due_ns - w->thread.now_ns;
+    return exact_ns < rounded_ns ? exact_ns : rounded_ns;
+}
+
+/* Waits for the nudge, or for an event of `loop_fd`, which may be -1. Returns true after a nudge. */
+static bool await_nudge(struct worker *w, int loop_fd, uint64_t limit_ns)
+{
+    struct pollfd fds[] = {{.fd = w->lending.nudge, .events = POLLIN}, {.fd = loop_fd, .events = POLLIN}};
+    struct timespec limit = {(time_t)(limit_ns / NS_PER_S), (long)(limit_ns % NS_PER_S)};
+    if (ppoll(fds, 2, limit_ns == TIME_FOREVER ? nullptr : &limit, nullptr) <= 0 || !fds[0].revents)
+        return false;
+
+    clear_nudge(w);
+    return true;
+}
+
+/* Returns the worker that should poll the loop of `w` during this sleep, or NULL. */
+static struct worker *choose_watcher(struct worker *w)
+{
+    if (w->lending.fed_count < WATCH_AFTER)
+        return nullptr;
+
+    w->lending.fed_count = 0;
+    restart_nudge(w, w->thread.now_ns);
+    return w->lending.fed;
+}
+
+bool visit_lend(struct worker *w)
+{
+    struct lending *l = &w->lending;
+    struct carrier *c = worker_carrier(w);
+    ASSERT(worker_is_here(w) && c->home == w && c->due_count == 0 && !worker_is_pinned(w));
+
+    uint64_t limit_ns = sleep_limit_ns(w);
+    if (limit_ns == 0)
+        return true;
+
+    struct worker *watcher = choose_watcher(w);
+    int loop_fd = uv_backend_fd(&w->loop);
+    l->patience--;
+    carrier_leave(c, w);
+    bool is_lent = change_holder(w, HELD_AT_HOME, HELD_BY_NOBODY);
+    ASSERT(is_lent);
+
+    bool was_nudged;
+    if (watcher) {
+        /* seq_cst: pairs with visit_is_watcher. A watcher that is not woken has yet to read the field. */
+        atomic_store_explicit(&l->watcher, watcher, memory_order_seq_cst);
+        worker_wake(watcher);
+        was_nudged = await_nudge(w, -1, TIME_FOREVER); /* the watcher's visits also fire the timers */
+        /* relaxed: a watcher that misses this only fails to enter. */
+        atomic_store_explicit(&l->watcher, nullptr, memory_order_relaxed);
+    } else {
+        was_nudged = await_nudge(w, loop_fd, limit_ns);
+    }
+
+    struct worker *home = take_back(w);
+    carrier_enter(c, home);
+    if (home == w) {
+        l->was_nudged = was_nudged;
+        return true;
+    }
+
+    /* The visitor renames itself after its turn, which may never end. acquire: pairs with sched_turn_begin. */
+    if (atomic_load_explicit(&w->turn, memory_order_acquire) != 0)
+        carrier_rename(w);
+    carrier_settle(c);
+    return false;
+}
+
+/* --- the watcher --- */
+
+bool visit_is_watcher(const struct worker *w)
+{
+    /* seq_cst: pairs with the store in visit_lend. */
+    const struct worker *system = sched_worker(w->sched, THREAD_SYSTEM);
+    return atomic_load_explicit(&system->lending.watcher, memory_order_seq_cst) == w;
+}
+
+bool visit_watch(struct worker *w)
+{
+    struct carrier *c = worker_carrier(w);
+    struct worker *system = sched_worker(w->sched, THREAD_SYSTEM);
+    ASSERT(worker_is_here(w) && c->home == w && w != system);
+
+    int timeout_ms = uv_backend_timeout(&w->loop);
+    struct pollfd fds[] = {{.fd = uv_backend_fd(&w->loop), .events = POLLIN},
+                           {.fd = uv_backend_fd(&system->loop), .events = POLLIN}};
+    if (poll(fds, 2, timeout_ms) <= 0 || !fds[1].revents)
+        return true;
+
+    if (!try_to_enter(c, system, HELD_BRIEFLY)) {
+        /* The event may stay, and would end each poll at once. It is left to the nudge. relaxed: as above. */
+        atomic_store_explicit(&system->lending.watcher, nullptr, memory_order_relaxed);
+        return true;
+    }
+
+    /* seq_cst: as in worker_wake. Producers need not wake either worker now. */
+    atomic_store_explicit(&w->asleep, AWAKE, memory_order_seq_cst);
+    atomic_store_explicit(&system->asleep, AWAKE, memory_order_seq_cst);
+    system->next_loop_ns = 0;
+    restart_nudge(system, worker_read_clock(w));
+    stay(c, system, HELD_BRIEFLY, w->thread.now_ns);
+    return timeout_ms == 0 || fds[0].revents;
+}

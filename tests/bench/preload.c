@@ -4,6 +4,7 @@
 #include <spawn.h>
 #include <string.h>
 #include <sys/syscall.h>
+#include <sys/timerfd.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -19,6 +20,14 @@ int clock_gettime(clockid_t clock, struct timespec *t)
     long long ns = (t->tv_sec * NS_PER_S + t->tv_nsec) / SLOWDOWN;
     *t = (struct timespec){.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
     return 0;
+}
+
+/* Slows down the nudge (core/sched/visit.h) like the clock, or it would interrupt most visits. */
+int timerfd_settime(int fd, int flags, const struct itimerspec *value, struct itimerspec *old)
+{
+    long long ns = (value->it_value.tv_sec * NS_PER_S + value->it_value.tv_nsec) * SLOWDOWN;
+    struct itimerspec slow = {.it_value = {.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S}};
+    return (int)syscall(SYS_timerfd_settime, fd, flags, &slow, old);
 }
 
 /* The host starts its agent as /proc/self/exe, which would be Valgrind. Valgrind's readlink returns the host's path. */

@@ -27,8 +27,9 @@
 
 #include "sched/state.h"
 
-/* Limits the average round of a worker that is lent, and the time for which several ready workers share a thread. */
-#define BRIEF_NS 100000u
+/* Limits the average round of a worker that is lent, and the time for which several ready workers share a thread.
+ * A batch of 64 remote calls must exceed it, or the two nodes take turns instead of working at the same time. */
+#define BRIEF_NS 30000u
 #define LAG_NS   250000u /* limits a sender's average time from its first message to the end of its round */
 #define TINY_NS  12000u  /* limits the average round of a sender whose other work could run in parallel */
 #define NUDGE_NS 1000000u

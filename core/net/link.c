@@ -326,7 +326,7 @@ int link_send(struct link *l, uint64_t peer_no, uint64_t key, const struct net_p
     pthread_mutex_lock(&l->queue);
     if (peer_no && l->peer_no == peer_no)
         err = session_queue(&l->session, &m, &parts->order, flags);
-    bool much = l->session.uncut >= LINK_FILL;
+    bool much = l->session.uncut >= LINK_DEFERRED;
     pthread_mutex_unlock(&l->queue);
 
     session_drop(m);

@@ -8,6 +8,19 @@ expect_crashes { "later" }
 local function with_init(init) return { init = init } end
 
 describe("a start", function()
+  it("takes thousands of arguments while the collector keeps shrinking stacks", function()
+    local many, count = {}, nil
+    for i = 1, 3000 do many[i] = i end
+    local behavior = with_init(function(...) count = select("#", ...) end)
+
+    local pause, step_size = collectgarbage("setpause", 0), collectgarbage("setstepmul", 0)
+    collectgarbage()
+    for _ = 1, 5 do dozor.stop(dozor.spawn(behavior, many)) end
+    collectgarbage("setpause", pause)
+    collectgarbage("setstepmul", step_size)
+    equal(count, #many)
+  end)
+
   it("passes the arguments up to the largest integer key, within a limit", function()
     local function count(args)
       local n

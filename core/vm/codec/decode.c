@@ -506,7 +506,9 @@ int decode_args(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
         vm_raise(L, ERR_TOOLARGE, "too many arguments: %d", (int)count);
 
     lj_gc_check(L);
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
+        luaL_checkstack(L, 4, "arguments"); /* a step of the collector may have shrunk the stack again */
         stack_push(L, value(&d, 0));
+    }
     return (int)count;
 }

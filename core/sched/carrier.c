@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -63,8 +64,26 @@ static void add_to_list(struct sched *s, struct carrier *c)
         continue;
 }
 
+struct thread_settings carrier_read_settings(void)
+{
+    struct thread_settings settings = {.priority = getpriority(PRIO_PROCESS, 0)};
+    (void)sched_getaffinity(0, sizeof settings.affinity, &settings.affinity); /* a failure leaves it empty */
+    return settings;
+}
+
+/* True if a thread that the calling one creates will have another priority or affinity than the first workers. */
+static bool has_own_settings(const struct sched *s)
+{
+    struct thread_settings own = carrier_read_settings();
+    return own.priority != s->settings.priority || !CPU_EQUAL(&own.affinity, &s->settings.affinity);
+}
+
 struct carrier *carrier_new(struct worker *home)
 {
+    /* Such a thread must not pass to other workers, or a background job could slow down the system thread. */
+    if (!worker_is_system(home) && has_own_settings(home->sched))
+        worker_pin(home);
+
     /* A start may fail again and again, and must not lengthen the list each time. */
     struct carrier *c = worker_carrier(home);
     if (c) {

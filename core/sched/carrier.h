@@ -13,7 +13,8 @@
 #include "sched/state.h"
 
 /* Returns the carrier for a thread that is about to be created for `home`. That is a new one, unless an earlier
- * thread has failed to start the worker. Call it on the creating thread. */
+ * thread has failed to start the worker. Call it on the creating thread. If that thread has changed its priority or its
+ * affinity, `home` is pinned. */
 struct carrier *carrier_new(struct worker *home);
 /* Records the identity of the calling thread, which then runs its home. */
 void carrier_begin(struct carrier *c);
@@ -21,6 +22,9 @@ void carrier_begin(struct carrier *c);
 void carrier_end(struct carrier *c);
 /* Frees the carriers, except those of threads that are stuck. Call it on the thread of the scheduler's owner. */
 void carrier_delete_all(struct sched *s);
+
+/* Returns the settings of the calling thread. Any thread. */
+struct thread_settings carrier_read_settings(void);
 
 /* Makes the worker that the thread is running its home, and names the thread after that worker. */
 void carrier_settle(struct carrier *c);

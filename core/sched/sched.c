@@ -242,6 +242,7 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
     memset(s, 0, sizeof *s);
     s->rt = rt;
     s->options = *options;
+    s->settings = carrier_read_settings();
     fill_defaults(&s->options);
     if (hooks)
         s->hooks = *hooks;

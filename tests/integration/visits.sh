@@ -215,6 +215,26 @@ dozor.shutdown()
 LUA
 }
 
+low_priority_stays_with_the_workers_that_inherit_it() {
+  run_script <<'LUA'
+local dozor, prelude = require "dozor", require "prelude"
+local function own_priority() return dozor.uv.os_getpriority(0) end
+
+local usual, background = own_priority(), dozor.spawn("runner", {}, { own_worker = true })
+dozor.call(background, [[local dozor = require "dozor"
+  dozor.uv.os_setpriority(0, 19)
+  dozor.spawn("runner", {}, { own_worker = true, name = "heir" })]])
+
+for _ = 1, 100 do
+  prelude.warm_up "heir"
+  dozor.call("heir", "require('dozor').uv.sleep(2)") -- a long visit makes two threads exchange their workers
+  assert(own_priority() == usual, "the script runs on a thread with the low priority")
+end
+print "done"
+dozor.shutdown()
+LUA
+}
+
 run_tests short_requests_put_no_thread_to_sleep long_turn_after_short_requests_delays_no_other_worker \
   cast_arrives_during_the_long_turn_that_sent_it watchdog_ends_only_the_visited_turn \
-  worker_keeps_its_thread_after_each_way_to_foreign_code
+  worker_keeps_its_thread_after_each_way_to_foreign_code low_priority_stays_with_the_workers_that_inherit_it

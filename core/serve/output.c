@@ -12,7 +12,7 @@
 static constexpr size_t FILE_TURN_BYTES = 1u << 20;
 /* The sizes in which a file is read into the queue. On a plain socket, a piece only waits for room. */
 static constexpr size_t PLAIN_PIECE_BYTES = 4096;
-static constexpr size_t TLS_PIECE_BYTES = 131072;
+static constexpr size_t TLS_PIECE_BYTES = 262144;
 
 static_assert(sizeof(uv_buf_t) == sizeof(struct iovec), "libuv documents that the two types can be cast");
 

@@ -54,6 +54,7 @@ lua_is_evaluated_in_a_running_node() {
 
 evaluated_code_does_not_affect_other_processes() {
   start_shop
+  expect_healthy --node "$node"
   mkfifo "$work/keys"
   exec 9<>"$work/keys"
   "$dozor" shell --node "$node" <&9 >"$work/shell.log" 2>&1 &
@@ -61,10 +62,10 @@ evaluated_code_does_not_affect_other_processes() {
   children+=("$shell")
   echo 'print "on"; while true do end' >&9
   wait_until 10 says shell on || fail "nothing runs"
-  expect_healthy --node "$node"
+  run 0 "$dozor" status --node "$node"
   kill "$shell"
   exec 9>&-
-  expect_healthy --node "$node"
+  run 0 "$dozor" status --node "$node"
   "$dozor" call --node "$node" till '(function() while true do end end)()' >"$work/call.log" 2>&1 &
   local call=$!
   until gone "$call"; do run 0 "$dozor" tree --node "$node"; done

@@ -84,9 +84,14 @@ expect_soon() { wait_until says "$1" "$2" || fail "$1.log does not say: $2"; }
 
 # expect_healthy [OPTION...]: `dozor status` exits with 0, once the nodes are no longer all starting.
 expect_healthy() {
-  has_started() { ! grep -qE '^starting |"state":"starting"' <<<"$(timeout $((120 * time_scale)) "$dozor" status "$@" 2>&1)"; }
+  local code
+  has_started() {
+    code=0
+    timeout $((120 * time_scale)) "$dozor" status "$@" >"$work/out.log" 2>"$work/err.log" || code=$?
+    ! grep -qE '^starting |"state":"starting"' "$work/out.log"
+  }
   wait_until has_started "$@" || fail "the nodes are still starting"
-  run 0 "$dozor" status "$@"
+  [ "$code" -eq 0 ] || fail "exit code $code instead of 0: dozor status $*"
 }
 
 gone() { ! kill -0 "$1" 2>/dev/null; }

@@ -21,7 +21,8 @@ struct point {
     int position;   /* in its bytecode */
 };
 
-static thread_local struct {
+/* Only one worker of a node is ever armed. That worker may change its thread, so this is not thread-local. */
+static struct {
     enum fault fault;
     struct point target;
     struct pid driver, victim;

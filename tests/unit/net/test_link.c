@@ -92,7 +92,7 @@ static void messages_wait_for_a_connection_and_are_then_written_at_once(void **s
 
 static void consecutive_messages_are_written_together(void **state)
 {
-    static const uint8_t data[40000];
+    static const uint8_t data[LINK_DEFERRED * 2 / 3];
     (void)state;
     struct link l;
     struct socket s;
@@ -105,10 +105,10 @@ static void consecutive_messages_are_written_together(void **state)
     link_pump(&l);
     types(&s, got);
     assert_string_equal(got, "DD");
-    assert_int_equal(link_send(&l, NUMBER, 1, NET_WHOLE(data, 40000), SEND_LATER), 0);
+    assert_int_equal(link_send(&l, NUMBER, 1, NET_WHOLE(data, sizeof data), SEND_LATER), 0);
     types(&s, got);
     assert_string_equal(got, "DD");
-    assert_int_equal(link_send(&l, NUMBER, 1, NET_WHOLE(data, 40000), SEND_LATER),
+    assert_int_equal(link_send(&l, NUMBER, 1, NET_WHOLE(data, sizeof data), SEND_LATER),
                      0); /* enough for a write */
     types(&s, got);
     assert_string_equal(got, "DDDD");

@@ -53,14 +53,14 @@ static enum verdict judge(struct slot *s, uint64_t now_ms, uint32_t length)
     uint32_t left = (saved - taken * VERDICTS) / VERDICTS;
     enum verdict lasting = left > 0 && left <= MAILBOX_LONG_MESSAGES ? saved % VERDICTS : KEEPS_UP;
 
-    /* A process that was stuck in its own work is protected again as soon as it takes a message. */
-    enum verdict current = observe(s, now_ms), kept = current;
-    if (current == STUCK && !(table_awaited(s) & AWAITED_IN_PAUSE))
-        kept = SLOW;
-
-    if (kept > lasting) {
+    enum verdict current = observe(s, now_ms);
+    if (current > lasting) {
         uint32_t count = length < MAILBOX_LONG_MESSAGES ? length : MAILBOX_LONG_MESSAGES;
-        atomic_store_explicit(&s->verdict, (taken + count) * VERDICTS + kept, memory_order_relaxed);
+        /* A process that was stuck in its own work is protected again soon. Its first message proves too little,
+         * because any process takes one when its long turn ends, and may then hang in that message. */
+        if (current == STUCK && !(table_awaited(s) & AWAITED_IN_PAUSE))
+            count = 2;
+        atomic_store_explicit(&s->verdict, (taken + count) * VERDICTS + current, memory_order_relaxed);
     }
     return current > lasting ? current : lasting;
 }

@@ -106,7 +106,7 @@ static void a_nearly_full_mailbox_stays_busy_at_any_rate_that_is_not_stuck(void 
         }
 }
 
-static void a_stuck_receiver_is_not_busy_until_it_takes_a_message(void **state)
+static void a_stuck_receiver_is_not_busy_until_it_takes_two_messages(void **state)
 {
     struct fixture *s = *state;
     set_length(s, NEARLY_FULL);
@@ -114,6 +114,7 @@ static void a_stuck_receiver_is_not_busy_until_it_takes_a_message(void **state)
     stepped_pass_ms(&s->runtime, BUSY_STUCK_MS - 1);
     assert_int_equal(examine(s).length, NEARLY_FULL);
 
+    assert_int_equal(take_after(s, 1), 0);
     assert_int_equal(take_after(s, 1), 0);
     assert_int_equal(examine(s).length, NEARLY_FULL);
 }
@@ -199,7 +200,7 @@ int main(void)
         TEST(a_mailbox_is_busy_if_it_is_long_and_more_than_half_full),
         TEST(a_slow_receiver_is_not_busy_at_half_until_it_has_caught_up),
         TEST(a_nearly_full_mailbox_stays_busy_at_any_rate_that_is_not_stuck),
-        TEST(a_stuck_receiver_is_not_busy_until_it_takes_a_message),
+        TEST(a_stuck_receiver_is_not_busy_until_it_takes_two_messages),
         TEST(a_receiver_that_waits_long_in_a_call_is_blocked_until_it_has_caught_up),
         TEST(a_slow_receiver_with_a_low_limit_is_not_busy_even_with_large_messages),
         TEST(a_name_stays_busy_from_its_vacancy_to_its_next_owner),

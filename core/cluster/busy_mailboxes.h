@@ -44,8 +44,8 @@ void busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, uint64_t i
 /* Handles the body of a CLUSTER_BUSY frame from `node`. Errors: ERR_FORMAT. */
 int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_t *body, size_t len);
 /* Returns what another node has announced about a destination. The result has a `receiver` only if the mailbox is
- * nearly full, and that pid has no generation. If the receiver waits for other processes of its node, the pid is
- * that of the last of them, because that process is the one that may be calling a sender. */
+ * nearly full, and that pid has no generation. If the receiver waits for other processes of its node, the result
+ * names the last process of that chain instead, because that process may be calling a sender. */
 struct busy busy_mailboxes_find(struct busy_mailboxes *b, uint64_t key);
 
 /* Renews, withdraws and expires announcements. busy_mailboxes_next returns the time of the next tick. */

@@ -75,7 +75,8 @@ local function describe_pause(activity)
     return "pausing after a message to the name of a child that is restarting", {}
   end
 
-  local name = pid and (query_all({ pid }, name_of)[1] or pid) or "a name on " .. text.short(assert(node))
+  local name = node and "a name on " .. text.short(node)
+  if pid then name = query_all({ pid }, name_of)[1] or pid end
   return ("pausing after a message to %s, whose mailbox is more than half full"):format(text.line(name)),
     { name }
 end

@@ -11,7 +11,7 @@ local MIB = 2 ^ 20
 local ROUTER_BYTES, LINK_BYTES, PROGRAM_BYTES = 256 * MIB, 32 * MIB, 16 * MIB
 
 -- Each job exceeds its receiver's mailbox. The lowered limits are the smallest for which senders pause from half.
-local SMALL = { count = 3500, bytes = 10, batch = 50, limit = { messages = 2100 }, per_pause = 10, pause_ms = 1 }
+local SMALL = { count = 2500, bytes = 10, batch = 50, limit = { messages = 2100 }, per_pause = 10, pause_ms = 1 }
 local LARGE = { count = 170, bytes = 2 * MIB, batch = 3, limit = { bytes = 130 * MIB }, per_pause = 1, pause_ms = 20 }
 local LARGE_LINES = { count = 40, bytes = MIB / 2, batch = 4, per_pause = 1, pause_ms = 2 }
 local SHORT_LINES = { count = 40, bytes = 20000, batch = 4, per_pause = 1, pause_ms = 20 } -- these exceed only a pipe

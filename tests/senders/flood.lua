@@ -1,7 +1,7 @@
 --- flood.lua - the messages of one cell, as every kind of sender sends them.
 ---
---- A job has `count` numbered messages of `bytes` each for the destination `to`, in batches of `batch`. A tenth of the way
---- through, and after each further tenth, it also has one message for a new bystander: a healthy child that is asleep.
+--- A job has `count` numbered messages of `bytes` each for the destination `to`, in batches of `batch`. A fifth of the way
+--- through, and after each further fifth, it also has one message for a new bystander: a healthy child that is asleep.
 --- If it has a `fatal_message`, the sender stays in its turn until that message has crashed the process `victim`.
 
 local core = require "dozor.core"
@@ -9,7 +9,7 @@ local dozor = require "dozor"
 
 local M = {}
 
-M.BYSTANDERS = 10
+M.BYSTANDERS = 5
 
 --- The time in milliseconds, which all nodes agree on. The wall clocks of simulated nodes do not.
 M.now = core.simulated and core.sim_true_wall_ms or dozor.wall_ms

@@ -1,6 +1,6 @@
 /* order.h - keeps messages to the same receiver in order when they are in different lanes of a session.
  * Owns:    nothing. The caller frees each struct order_wait with mem_free.
- * Threads: those of the session.
+ * Threads: any, under the lock that protects the session.
  * Fails:   ERR_NOMEM; the order is then unchanged.
  *
  * Most messages are in their sender's lane, but some are in their receiver's (struct net_order). A message waits

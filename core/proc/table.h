@@ -30,7 +30,7 @@ enum rank {
     RANK_ESSENTIAL, /* ignores kills, stops and links. If it fails, the host stops instead of restarting it */
 };
 
-/* What senders have seen of a receiver's progress (cluster/busy.c). It is small enough for one atomic access. */
+/* A receiver's progress, as observed by its senders (cluster/busy.c). It fits into one atomic access. */
 struct pace {
     uint64_t is_known : 1;
     uint64_t taken : 16;     /* the low bits of slot.taken */

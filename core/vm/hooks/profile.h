@@ -15,8 +15,8 @@ struct vm_shared;
 
 /* Call it on the carrier's thread, once its signal is known. The timer is deleted with the carrier. */
 void profile_open(struct carrier *c, struct vm_shared *shared);
-/* Handles the timer's signal, which stands for this many periods. `vm` is that of the worker that the thread is
- * running, or NULL. Async-signal-safe. */
+/* Handles the timer's signal, which accounts for `periods` sampling periods. `vm` belongs to the worker that
+ * the thread is running, and may be NULL. Async-signal-safe. */
 void profile_on_signal(const struct carrier *c, struct vm *vm, unsigned periods);
 
 #endif

@@ -1,7 +1,7 @@
 /* pressure.h - back-pressure. After a send or a cast, the sender yields to a receiver with a long mailbox. It
  * pauses if the destination is busy, until that queue has become shorter. The destination may be a mailbox on
- * this node or a vacant name (cluster/busy.h), one of those on another node (cluster/busy_mailboxes.h), or the queues of the worker's
- * router (routing/router.lua).
+ * this node or a vacant name (cluster/busy.h), either of these on another node (cluster/busy_mailboxes.h),
+ * or the queues of the worker's router (routing/router.lua).
  * Owns:    struct pause of each coroutine, and the field `awaited` of each slot.
  * Threads: the sender's worker. What it reads of other workers' slots is only a hint.
  * Fails:   never. Without a pause, a full mailbox drops messages as usual. */

@@ -5,7 +5,7 @@ local core = require "dozor.core"
 
 local M = {}
 
---- What is known about one reader. Begin with an empty table.
+--- The observed progress of one reader. A new one is an empty table.
 ---@class dozor.routing.Progress
 ---@field position? number
 ---@field moved_at? number the time of `core.now` at which `position` was first seen

@@ -5,7 +5,7 @@
 --- `__index`. That cannot be guessed, because the metatable of a set has no `__index` on purpose.
 ---
 --- A *note* lists the depths of those metatables, along the way on which Lua looks up a missing field. The
---- object's own metatable has the depth 1, and that of its class has the depth 2.
+--- object's own metatable is at depth 1, and its class's metatable is at depth 2.
 
 local M = {}
 

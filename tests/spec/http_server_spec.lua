@@ -422,11 +422,11 @@ describe("http_server", function()
     local sup = dozor.supervisor.start { name = "spec_site", children = { child } }
     local port = http_server.port "spec_http"
     local function figures() return require("dozor.inspect.work").of_node().work.spec_site end
+    wait_until(function() return figures() and figures().finished == 1 end) -- the call for the port counts after its reply
     equal((get(client.connect(port), "/crash")), 500)
     wait_until(function() return figures().failed == 1 end)
-    local finished = figures().finished
     equal((get(client.connect(port), "/")), 200)
-    wait_until(function() return figures().finished == finished + 1 end)
+    wait_until(function() return figures().finished == 2 end)
     client.close_all()
     dozor.supervisor.stop(sup)
   end)

@@ -599,12 +599,24 @@ describe("ending", function()
     dozor.kill(pid)
   end)
 
+  it("a call that is queued when its server begins to wait in terminate fails at once", function()
+    local pid = dozor.spawn(probe { terminate = function() dozor.sleep "infinity" end })
+    dozor.cast(pid, { "exit", "normal" })
+    raises("call_failed", dozor.call, pid, "get", "infinity")
+    truthy(dozor.alive(pid))
+    dozor.kill(pid)
+  end)
+
   it("processes that call each other from terminate do not wait for each other", function()
-    local codes, ring = {}, {}
+    local codes, ring, leaving = {}, {}, 0
     local member = {
       init = function(i) return i end,
       handle_call = function() return "goodbye" end,
-      terminate = function(_, i) codes[i] = select(2, pcall(dozor.call, ring[i % 3 + 1], "leaving")).code end,
+      terminate = function(_, i)
+        leaving = leaving + 1
+        wait_until(function() return leaving == 3 end) -- a member that has yet to get its stop would reply
+        codes[i] = select(2, pcall(dozor.call, ring[i % 3 + 1], "leaving")).code
+      end,
     }
     local sup = dozor.supervisor.start { strategy = "simple_one_for_one", child_template = { behavior = member } }
     for i = 1, 3 do

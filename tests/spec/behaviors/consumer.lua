@@ -1,6 +1,7 @@
 --- consumer.lua - counts casts, and takes 1 ms for every `per_ms` of them. It passes each on to `next`, until it has had `most`.
 --- Its start takes `start_ms`, and calls `asks`. It takes `wait_ms` more for each of its first `waits` casts, and `call_ms` for a call.
---- It passes on `copies` of each cast, and calls `asks_each` about each. It calls `asks_for_calls` about each call.
+--- It passes on `copies` of each cast, and calls `asks_each` about each, or about the first `asks_first`. It calls `asks_for_calls`
+--- about each call.
 
 local dozor = require "dozor"
 
@@ -21,7 +22,7 @@ function M.handle_cast(message, state)
     for _ = 1, options.copies or 1 do dozor.cast(options.next, message) end
   end
   if options.wait_ms and state.count <= (options.waits or math.huge) then dozor.sleep(options.wait_ms) end
-  if options.asks_each then dozor.call(options.asks_each, "count") end
+  if options.asks_each and state.count <= (options.asks_first or math.huge) then dozor.call(options.asks_each, "count") end
 end
 
 function M.handle_call(_, state)

@@ -9,7 +9,6 @@
 #include "api/values.h"
 #include "base/alloc.h"
 #include "base/err.h"
-#include "base/hash.h"
 #include "proc/links.h"
 #include "proc/send.h"
 #include "proc/tap.h"
@@ -213,13 +212,6 @@ static void later_delete(struct thread *t, struct later *l)
     mem_free(l);
 }
 
-/* A durable behaviour may save a timer's number. Each host therefore counts from a random place, so that a
- * number from before a restart or a move finds no timer. A double still holds the number exactly. */
-static uint64_t next_timer_number(struct rt *rt)
-{
-    return (hash_mix(nodes_get(&rt->nodes, 0)->host_id) >> 12) + rt_next_ref(rt);
-}
-
 static int start_later(dz_context *context, uint64_t delay_ms, const dz_builder *message, uint64_t *number)
 {
     struct instance *c = context->c;
@@ -234,7 +226,7 @@ static int start_later(dz_context *context, uint64_t delay_ms, const dz_builder 
 
     timer_init(&l->timer, fire);
     l->c = c;
-    l->number = next_timer_number(context->t->rt);
+    l->number = rt_timer_origin(context->t->rt, 0) + rt_next_ref(context->t->rt);
     l->msg = msg_new_copy(MSG_SEND, message->buf.data, message->buf.len);
 
     err = l->msg ? map_put(&c->timers, l->number, l) : ERR_NOMEM;

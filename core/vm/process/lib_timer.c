@@ -4,7 +4,6 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
-#include "base/hash.h"
 #include "vm/codec/encode.h"
 #include "vm/state/error.h"
 #include "vm/codec/ident.h"
@@ -13,12 +12,6 @@
 #include "vm/state/state.h"
 
 #define SWEEP_BYTES (64u << 10) /* the least size of the new timers between two sweeps */
-
-/* The handle of a timer is a ref (see gets_ref) or, because that is cheaper, the timer's number. Each Lua state
- * counts such numbers from a random place, so a handle of another worker or an earlier run finds no timer. They
- * have 14 digits, all of which tostring keeps, and are far above the numbers of refs. */
-static constexpr uint64_t LEAST_HANDLE = UINT64_C(1) << 44;
-static constexpr int HANDLE_START_BITS = 45;
 
 struct send_timer {
     struct timer timer;
@@ -206,13 +199,12 @@ static void sweep(struct vm *vm, const struct send_timer *added)
     }
 }
 
+/* The handle of a timer is a ref (see gets_ref) or, because that is cheaper, the timer's number. Each Lua state has
+ * a series of its own, so a handle of another worker finds no timer. */
 static uint64_t next_handle(struct vm *vm)
 {
-    if (!vm->last_timer) {
-        const struct nodes *nodes = &vm->shared->rt->nodes;
-        uint64_t host_id = nodes_get(nodes, vm->current->pid.node)->host_id;
-        vm->last_timer = LEAST_HANDLE + (hash_mix(host_id + vm->generation) >> (64 - HANDLE_START_BITS));
-    }
+    if (!vm->last_timer)
+        vm->last_timer = rt_timer_origin(vm->shared->rt, vm->generation);
     return ++vm->last_timer;
 }
 
@@ -306,7 +298,7 @@ static int check_delay(lua_State *L)
 static struct send_timer *find_timer(lua_State *L, struct vm *vm)
 {
     double number = tvalue_number(stack_get(L, 1)); /* NaN for any other type */
-    if (number >= LEAST_HANDLE && number < 0x1p53 && number == (double)(uint64_t)number)
+    if (number >= RT_LEAST_TIMER_NUMBER && number < 0x1p53 && number == (double)(uint64_t)number)
         return map_get(&vm->timers, (uint64_t)number);
 
     struct ref ref = {};

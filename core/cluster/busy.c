@@ -65,19 +65,19 @@ static enum verdict judge(struct slot *s, uint64_t now_ms, uint32_t length)
     return current > lasting ? current : lasting;
 }
 
-static bool exceeds_quarters(uint64_t load, uint64_t limit, uint64_t quarters)
+static bool exceeds(uint64_t load, uint64_t limit, uint64_t numerator, uint64_t denominator)
 {
-    return load / LOAD_MESSAGE > limit / LOAD_MESSAGE * quarters / 4 ||
-           (load & LOAD_BYTES) > (limit & LOAD_BYTES) * quarters / 4;
+    return load / LOAD_MESSAGE > limit / LOAD_MESSAGE * numerator / denominator ||
+           (load & LOAD_BYTES) > (limit & LOAD_BYTES) * numerator / denominator;
 }
 
 /* The result for a receiver that keeps up. */
 static struct busy by_load(uint64_t load, uint64_t limit)
 {
-    if (!table_is_long(load) || !exceeds_quarters(load, limit, 2))
+    if (!table_is_long(load) || !exceeds(load, limit, 1, 2))
         return (struct busy){};
     return (struct busy){.length = (uint32_t)(load / LOAD_MESSAGE),
-                         .is_nearly_full = exceeds_quarters(load, limit, 3)};
+                         .is_nearly_full = exceeds(load, limit, 3, 4)};
 }
 
 struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
@@ -94,7 +94,8 @@ struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
         return (struct busy){};
 
     limit = atomic_load_explicit(&s->limit, memory_order_relaxed);
-    struct busy busy = by_load(table_load(s), limit);
+    load = table_load(s);
+    struct busy busy = by_load(load, limit);
     if (busy.length == 0)
         return busy;
 
@@ -104,7 +105,8 @@ struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
     if (verdict == STUCK || (verdict != KEEPS_UP && !protects_slow_receiver))
         return (struct busy){};
 
-    busy.is_blocked = verdict == BLOCKED;
+    /* By default, the last 16th of a mailbox has room for the largest message. */
+    busy.is_blocked = verdict == BLOCKED && !exceeds(load, limit, 15, 16);
     busy.receiver = to;
     return busy;
 }

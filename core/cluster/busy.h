@@ -11,10 +11,12 @@
  *   stuck                   never, so the mailbox drops what exceeds its limit
  *
  * A pause must not hold up the very reply or message that the receiver needs. Senders recognise the cycles that
- * are visible on one node. For the others, such as those through a pool or through a third node, a receiver that
- * has waited in one call for BUSY_SLOW_MS is *blocked*: a sender that has a call to answer does not pause for it. A
- * cycle of pauses ends when its processes are stuck. These verdicts last until the receiver has taken the messages
- * that were waiting, or the cycle would cost the same time again for every few messages.
+ * are visible on one node. Others, such as those through a pool or through a third node, look like any slow call.
+ * A receiver that has waited in one call for BUSY_SLOW_MS is therefore *blocked*, and a sender that has a call to
+ * answer may use the rest of the mailbox to finish its turn. That sender pauses again before the mailbox is full,
+ * because its caller may have nothing to do with the receiver. A cycle of pauses ends when its processes are stuck.
+ * These verdicts last until the receiver has taken the messages that were waiting, or the cycle would cost the same
+ * time again for every few messages.
  *
  * lua/dozor/routing/progress.lua applies the same times to the queues that Lua code keeps. */
 #ifndef CLUSTER_BUSY_H
@@ -32,7 +34,7 @@
 struct busy {
     uint32_t length; /* the messages in the queue, or 0 if senders need not pause */
     bool is_nearly_full;
-    bool is_blocked; /* the receiver may be waiting for a sender, in a way that dozor cannot follow */
+    bool is_blocked; /* the receiver may be waiting for a sender, and its mailbox still has room */
     /* The process whose mailbox it is, or PID_NONE. For another node, see busy_mailboxes_find. */
     struct pid receiver;
 };

@@ -9,9 +9,12 @@
 #define RENEW_MS 100u
 #define VALID_MS 500u
 
-/* The last field of a frame is a slot index or NO_SLOT, to which IS_BLOCKED may be added. */
-#define NO_SLOT    TABLE_MAX
-#define IS_BLOCKED (2 * TABLE_MAX)
+/* The last field of a frame is 0 unless the mailbox is nearly full. It then has the flag BUSY_HAS_SLOT and a slot
+ * index, which is 0 if the receiver is unknown, and it may have BUSY_IS_BLOCKED. A node of 1.2 sends only 1. */
+#define BUSY_HAS_SLOT   0x1000000u
+#define BUSY_IS_BLOCKED 0x2000000u
+
+static_assert(TABLE_MAX <= BUSY_HAS_SLOT);
 
 struct made {
     struct list all;
@@ -68,7 +71,7 @@ static void send_frame(struct busy_mailboxes *b, const struct made *a)
 
     const struct slot *slot = table_find(&b->rt->table, a->sent.receiver);
     const struct slot *last = slot ? table_follow_waits(&b->rt->table, slot, 0) : NULL;
-    uint32_t receiver = (last ? last->index : NO_SLOT) | (a->sent.is_blocked ? IS_BLOCKED : 0);
+    uint32_t receiver = BUSY_HAS_SLOT | (last ? last->index : 0) | (a->sent.is_blocked ? BUSY_IS_BLOCKED : 0);
 
     struct frame_out f;
     frame_begin(&f, CLUSTER_BUSY);
@@ -97,6 +100,13 @@ static void renew(struct busy_mailboxes *b, struct made *a, uint64_t now_ms)
     }
 }
 
+/* True if a sender that the latest frame let continue must now pause. That cannot wait for the next check. */
+static bool has_become_urgent(struct busy_mailboxes *b, const struct made *a)
+{
+    struct busy now = busy_examine(b->rt, a->to, a->name_id);
+    return now.is_nearly_full > a->sent.is_nearly_full || now.is_blocked < a->sent.is_blocked;
+}
+
 void busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, uint64_t id, struct pid to,
                              uint32_t name_id)
 {
@@ -105,7 +115,7 @@ void busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, uint64_t i
         struct made *other = list_entry(at, struct made, all);
         a = other->node == node && other->id == id ? other : NULL;
     }
-    if (a && pid_eq(a->to, to))
+    if (a && pid_eq(a->to, to) && !has_become_urgent(b, a))
         return;
 
     if (!a && (a = mem_alloc(sizeof *a)) != NULL) {
@@ -165,8 +175,9 @@ int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_
 
     uint64_t key = busy_mailboxes_key(&b->rt->nodes, node, high << 32 | low);
     struct busy busy = {
-        .length = (uint32_t)length, .is_nearly_full = slot != 0, .is_blocked = slot & IS_BLOCKED};
-    busy.receiver = (struct pid){.node = node, .slot = (uint32_t)slot % TABLE_MAX};
+        .length = (uint32_t)length, .is_nearly_full = slot != 0, .is_blocked = slot & BUSY_IS_BLOCKED};
+    if (slot & BUSY_HAS_SLOT)
+        busy.receiver = (struct pid){.node = node, .slot = (uint32_t)slot % BUSY_HAS_SLOT};
     set_received(b, key, busy);
     return 0;
 }

@@ -44,7 +44,7 @@ function M.stub.pass(label, pid)
     error "a planned crash"
   elseif fault == "kill" then
     dozor.kill(pid)
-    dozor.sleep(100) -- the reply must not arrive before the kill
+    dozor.receive(nil, { ref = dozor.monitor(pid) }) -- the reply must not arrive before the kill
   elseif fault == "restart" then
     run.is_restarting = true
     cluster.restart(dozor.node_of(pid))

@@ -134,6 +134,20 @@ for _, path in ipairs { "a pool", "a third node" } do
   end)
 end
 
+for _, place in ipairs { "its sender's node", "another node" } do
+  test(("a receiver on %s that waits in slow calls loses nothing while its sender has a call to answer"):format(place), function()
+    local node = place == "another node" and test.start_node() or nil
+    for _, job in ipairs { { count = 75, message = FILE:rep(4) }, { count = 2 * LIMIT, message = "work" } } do
+      local service = dozor.spawn("consumer", { { call_ms = 4500 } }, { node = node })
+      local receiver = consumer({ asks_each = service, asks_first = 20 }, node)
+      local sender = dozor.spawn("consumer", { { next = receiver, copies = job.count } })
+      dozor.cast(sender, job.message)
+      test.equal(dozor.call(sender, "count", "infinity"), 1)
+      test.eventually(function() return count_of(receiver) == job.count end, HOUR_MS)
+    end
+  end)
+end
+
 for _, shape in ipairs { "two nodes", "twenty local processes" } do
   test(("a cycle of nearly full mailboxes over %s keeps moving"):format(shape), function()
     local size, count, ring = shape == "two nodes" and 2 or 20, 1700, {}
@@ -173,9 +187,8 @@ test("dozor why names the receiver for which a sender is pausing", function()
     ["children that are not running yet"] = { dozor.address("late", "c"), 150, FILE },
   } do
     local sender = dozor.spawn(flood, job)
-    dozor.sleep(1000)
-    local text = activity.of(sender).text
-    assert(text:find "^pausing" and text:find(expected, 1, true), text)
+    local text = test.eventually(function() return (activity.of(sender) or { text = "" }).text:match "^pausing.*" end)
+    assert(text:find(expected, 1, true), text)
     dozor.kill(sender)
   end
   for _, pid in ipairs { near, far, named } do dozor.kill(pid) end

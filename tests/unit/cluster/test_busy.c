@@ -135,6 +135,20 @@ static void a_receiver_that_waits_long_in_a_call_is_blocked_until_it_has_caught_
     assert_false(examine(s).is_blocked);
 }
 
+static void a_blocked_receiver_releases_its_senders_only_while_it_has_room(void **state)
+{
+    struct fixture *s = *state;
+    set_length(s, LIMIT * 15 / 16);
+    table_set_awaited(s->a->proc.slot, AWAITED_IN_CALL);
+    assert_false(examine(s).is_blocked);
+    (void)take_after(s, BUSY_SLOW_MS);
+    assert_true(examine(s).is_blocked);
+
+    set_length(s, LIMIT * 15 / 16 + 1);
+    assert_false(examine(s).is_blocked);
+    assert_int_equal(examine(s).length, LIMIT * 15 / 16 + 1);
+}
+
 static void a_slow_receiver_with_a_low_limit_is_not_busy_even_with_large_messages(void **state)
 {
     struct fixture *s = *state;
@@ -202,6 +216,7 @@ int main(void)
         TEST(a_nearly_full_mailbox_stays_busy_at_any_rate_that_is_not_stuck),
         TEST(a_stuck_receiver_is_not_busy_until_it_takes_two_messages),
         TEST(a_receiver_that_waits_long_in_a_call_is_blocked_until_it_has_caught_up),
+        TEST(a_blocked_receiver_releases_its_senders_only_while_it_has_room),
         TEST(a_slow_receiver_with_a_low_limit_is_not_busy_even_with_large_messages),
         TEST(a_name_stays_busy_from_its_vacancy_to_its_next_owner),
     };

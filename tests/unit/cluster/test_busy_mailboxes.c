@@ -19,6 +19,14 @@ static void set_length(struct scene *s, uint32_t length)
         table_give_back(s->slot, 1);
 }
 
+static void send_cast(struct scene *s)
+{
+    struct thread *t = &s->w.hosts[0].runtime.threads[1];
+    assert_int_equal(actor_send(t, MSG_CAST, s->sender->proc.pid, s->receiver, 0, 1), 0);
+    world_settle(&s->w);
+    host_expect(&s->w, 1, "B cast 1;");
+}
+
 static void begin(struct scene *s, uint32_t length)
 {
     world_init(&s->w, 2);
@@ -31,11 +39,7 @@ static void begin(struct scene *s, uint32_t length)
     s->reserved = 0;
     table_set_limits(s->slot, LIMIT, 0);
     set_length(s, length);
-
-    struct thread *t = &s->w.hosts[0].runtime.threads[1];
-    assert_int_equal(actor_send(t, MSG_CAST, s->sender->proc.pid, s->receiver, 0, 1), 0);
-    world_settle(&s->w);
-    host_expect(&s->w, 1, "B cast 1;");
+    send_cast(s);
 }
 
 static void end(struct scene *s)
@@ -105,6 +109,19 @@ static void nearly_full_mailbox_is_announced_with_its_process_until_that_is_stuc
     end(&s);
 }
 
+static void arrival_that_makes_a_mailbox_nearly_full_is_announced_before_the_next_check(void **state)
+{
+    struct scene s;
+    (void)state;
+    begin(&s, 2001);
+    assert_false(announcement(&s).is_nearly_full);
+
+    set_length(&s, 3001);
+    send_cast(&s);
+    assert_true(announcement(&s).is_nearly_full);
+    end(&s);
+}
+
 static void announcement_expires_without_its_renewals(void **state)
 {
     struct scene s;
@@ -140,6 +157,34 @@ static void each_waiting_node_may_overdraw_a_full_link(void **state)
     end(&s);
 }
 
+static struct busy after_frame(struct scene *s, uint32_t last_field)
+{
+    uint64_t id = busy_mailboxes_id(s->receiver, NULL, 0);
+    struct build b = BUILD_EMPTY;
+    build_array(&b, 4);
+    build_uint(&b, id >> 32);
+    build_uint(&b, (uint32_t)id);
+    build_uint(&b, 3001);
+    build_uint(&b, last_field);
+
+    struct busy_mailboxes *busy = &s->w.hosts[0].cluster->router.busy;
+    assert_int_equal(busy_mailboxes_receive(busy, s->receiver.node, b.buf->data, b.buf->len), 0);
+    build_fini(&b);
+    return announcement(s);
+}
+
+static void only_a_flagged_announcement_names_a_slot(void **state)
+{
+    struct scene s;
+    (void)state;
+    begin(&s, 0);
+
+    struct busy of_1_2 = after_frame(&s, 1), flagged = after_frame(&s, 0x3000007);
+    assert_true(of_1_2.is_nearly_full && !of_1_2.is_blocked && pid_is_none(of_1_2.receiver));
+    assert_true(flagged.is_nearly_full && flagged.is_blocked && flagged.receiver.slot == 7);
+    end(&s);
+}
+
 static void malformed_announcement_is_refused(void **state)
 {
     static const uint8_t too_short[] = {0x92, 1, 1}, negative[] = {0x94, 1, 1, 0xff, 0};
@@ -160,8 +205,10 @@ int main(void)
         cmocka_unit_test(length_is_announced_while_the_mailbox_is_more_than_half_full),
         cmocka_unit_test(half_full_mailbox_is_announced_until_the_receiver_is_slow),
         cmocka_unit_test(nearly_full_mailbox_is_announced_with_its_process_until_that_is_stuck),
+        cmocka_unit_test(arrival_that_makes_a_mailbox_nearly_full_is_announced_before_the_next_check),
         cmocka_unit_test(announcement_expires_without_its_renewals),
         cmocka_unit_test(each_waiting_node_may_overdraw_a_full_link),
+        cmocka_unit_test(only_a_flagged_announcement_names_a_slot),
         cmocka_unit_test(malformed_announcement_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -164,11 +164,13 @@ function M.grant(request)
   claims.step(claim, "grant", request.pid)
   claim.has_activation = true
   lifecycle.end_operation(claim)
-  process.cast(me.pid, { "watch_activation", request.key })
 
   record.generation = core.lease_generation()
   record.pause_ms = pauses.before_work(request.key, record.follows_crash)
   eager_saves.apply(record, request.key, request.supervisor)
+
+  -- The monitor must precede the reply. An earlier exit would have the reason `noproc`, and count as a crash.
+  process.call(me.pid, { "watch_activation", request.key }, "infinity")
   return record
 end
 

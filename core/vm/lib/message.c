@@ -439,6 +439,14 @@ static int run_direct_call(lua_State *L, struct vm *vm, struct proc *idle, struc
     if (turn_call_direct(vm, idle, m, shared, 2))
         return wait_take_reply(L, vm);
 
+    if (co->given) { /* the reply stays on the stack while the caller gives way */
+        co->given = false;
+        co->self_ending = true;
+        co->resume_with = RESUME_WITH_VALUES;
+        lua_pushboolean(L, true);
+        return lua_yield(L, 2);
+    }
+
     if (vm->current->wait && !co->wait.woken) {
         process_time_wait(vm->thread, &co->wait, timeout);
         activity_note_call(vm, co, addressed);

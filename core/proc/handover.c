@@ -108,6 +108,7 @@ static void restore_aside(struct proc *p)
     if (!p->mail.head)
         p->mail.tail = aside->tail;
     p->mail.head = aside->head;
+    p->mail.ruled_out = NULL;
     mailbox_init(aside);
 }
 

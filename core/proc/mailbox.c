@@ -4,7 +4,7 @@
 
 void mailbox_init(struct mailbox *m)
 {
-    m->head = m->tail = NULL;
+    m->head = m->tail = m->ruled_out = NULL;
 }
 
 void mailbox_take(struct mailbox *m, struct msg *prev, struct msg *msg)
@@ -20,5 +20,7 @@ void mailbox_take(struct mailbox *m, struct msg *prev, struct msg *msg)
 
     if (m->tail == msg)
         m->tail = prev;
+    if (m->ruled_out == msg)
+        m->ruled_out = prev;
     msg_set_next(msg, NULL);
 }

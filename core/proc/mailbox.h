@@ -11,12 +11,20 @@
 struct mailbox {
     struct msg *head;
     struct msg *tail;
+    /* A search has ruled out the messages up to this one, or none if it is NULL. Only the search moves the mark
+     * forwards. A removal keeps it true, and a message that is put at the front clears it. */
+    struct msg *ruled_out;
 };
 
 void mailbox_init(struct mailbox *m);
 static inline struct msg *mailbox_peek(const struct mailbox *m)
 {
     return m->head;
+}
+/* Returns the message that follows `prev`, or the oldest one if `prev` is NULL. */
+static inline struct msg *mailbox_after(const struct mailbox *m, const struct msg *prev)
+{
+    return prev ? msg_next(prev) : m->head;
 }
 static inline void mailbox_push(struct mailbox *m, struct msg *msg)
 {
@@ -31,6 +39,7 @@ static inline void mailbox_push_front(struct mailbox *m, struct msg *msg)
 {
     msg_set_next(msg, m->head);
     m->head = msg;
+    m->ruled_out = NULL;
     if (!m->tail)
         m->tail = msg;
 }
@@ -43,6 +52,8 @@ static inline struct msg *mailbox_pop(struct mailbox *m)
     m->head = msg_next(msg);
     if (!m->head)
         m->tail = NULL;
+    if (m->ruled_out == msg)
+        m->ruled_out = NULL;
     msg_set_next(msg, NULL);
     return msg;
 }

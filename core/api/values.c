@@ -16,9 +16,7 @@
 /* A NULL reader is treated as an empty one. */
 static struct read cursor(const dz_reader *reader)
 {
-    struct read r;
-    read_init(&r, reader ? reader->at : NULL, reader ? (size_t)(reader->end - reader->at) : 0);
-    return r;
+    return reader ? (struct read){reader->at, reader->end} : (struct read){};
 }
 
 dz_type dz_reader_type(const dz_reader *reader)
@@ -90,7 +88,7 @@ bool dz_reader_int(dz_reader *reader, int64_t *out)
     return true;
 }
 
-bool dz_reader_number(dz_reader *reader, double *out)
+static __attribute__((noinline)) bool read_any_number(dz_reader *reader, double *out)
 {
     struct read r = cursor(reader);
     double n;
@@ -100,6 +98,19 @@ bool dz_reader_number(dz_reader *reader, double *out)
     if (out)
         *out = n;
     conversion_advance(reader, r.at);
+    return true;
+}
+
+/* A list of numbers is read one call at a time, so the usual ones need no further call. */
+bool dz_reader_number(dz_reader *reader, double *out)
+{
+    struct read r = cursor(reader);
+    uint32_t n;
+    if (!out || !read_usual_uint(&r, &n) || r.at == r.end) /* the end may be that of a conversion */
+        return read_any_number(reader, out);
+
+    *out = n;
+    reader->at = r.at;
     return true;
 }
 

@@ -45,6 +45,28 @@ static inline bool read_is_empty_list(const uint8_t *at, const struct value *v)
     return v->type == TERM_ARRAY && v->as.count == 0 && *at != 0x90;
 }
 
+/* Reads the next value if it is an unsigned integer of 8, 16 or 32 bits, which is the usual form of a counter or an
+ * id. It is a shortcut for loops: after false, use another function. */
+static inline bool read_usual_uint(struct read *r, uint32_t *out)
+{
+    const uint8_t *p = r->at;
+    size_t left = (size_t)(r->end - p);
+
+    /* Each size is a constant in its own branch. The processor can then predict where the next value of a list
+     * begins, and need not wait for this tag. */
+    if (left >= 5 && *p == 0xce) {
+        *out = (uint32_t)p[1] << 24 | (uint32_t)p[2] << 16 | (uint32_t)p[3] << 8 | p[4];
+        r->at += 5;
+    } else if (left >= 3 && *p == 0xcd) {
+        *out = (uint32_t)p[1] << 8 | p[2];
+        r->at += 3;
+    } else if (left >= 2 && *p == 0xcc) {
+        *out = p[1];
+        r->at += 2;
+    }
+    return r->at != p;
+}
+
 /* Typed reads. If the next value has another type, they return ERR_FORMAT and do not move the cursor. */
 int read_string(struct read *r, const char **s, size_t *len);
 int read_int(struct read *r, int64_t *v); /* also accepts a float with an exact integer value */

@@ -52,8 +52,19 @@ static tvalue list(struct decoder *d, uint32_t count, bool marked, int depth)
 {
     check_count(d, count, 1);
     GCtab *t = lj_tab_new_ah(d->L, (int32_t)count, 0);
-    for (uint32_t i = 1; i <= count; i++)
-        tvref(t->array)[i].u64 = value(d, depth + 1);
+    TValue *array = tvref(t->array);
+    struct read r = d->r; /* a copy can stay in registers */
+    for (uint32_t i = 1, n; i <= count; i++) {
+        if (read_usual_uint(&r, &n)) {
+            array[i].u64 = tvalue_of_number(n);
+            continue;
+        }
+
+        d->r.at = r.at;
+        array[i].u64 = value(d, depth + 1);
+        r.at = d->r.at;
+    }
+    d->r.at = r.at;
 
     if (marked)
         setgcref(t->metatable, obj2gco(d->vm->list_meta));
@@ -85,15 +96,14 @@ static inline uint32_t load32(const char *s)
     return v;
 }
 
-/* Consumes the next value if it is the shape's key number `i`, which has 1 to 31 bytes. */
-static inline bool skip_key(struct decoder *d, const struct shape *shape, uint32_t i)
+/* Consumes the next value if it is this string, which has 1 to 31 bytes. */
+static inline bool skip_string(struct decoder *d, const GCstr *string)
 {
-    const GCstr *key = strV(&tab_nodes(shape->table)[shape->nodes[i]].key);
-    uint32_t len = key->len;
+    uint32_t len = string->len;
     if ((size_t)(d->r.end - d->r.at) <= len || *d->r.at != (0xa0 | len))
         return false;
 
-    const char *p = (const char *)d->r.at + 1, *s = strdata(key);
+    const char *p = (const char *)d->r.at + 1, *s = strdata(string);
     bool same;
     if (len > 8)
         same = memcmp(p, s, len) == 0;
@@ -107,7 +117,13 @@ static inline bool skip_key(struct decoder *d, const struct shape *shape, uint32
     return same;
 }
 
-/* Caches the shape of `t`, which was decoded from the `count` entries at `r`, if all its keys are short strings. */
+static inline bool skip_key(struct decoder *d, const struct shape *shape, uint32_t i)
+{
+    return skip_string(d, strV(&tab_nodes(shape->table)[shape->nodes[i]].key));
+}
+
+/* Caches the shape of `t`, which was decoded from the `count` entries at `r`, if all its keys are short strings.
+ * Short strings among the values are kept too, because a tag or a status is often the same in the next map. */
 static void learn_shape(struct decoder *d, struct read r, GCtab *t, uint32_t count, uint32_t place)
 {
     struct shape shape = {.count = (uint8_t)count};
@@ -125,8 +141,11 @@ static void learn_shape(struct decoder *d, struct read r, GCtab *t, uint32_t cou
     }
 
     shape.table = lj_tab_dup(d->L, t);
-    for (uint32_t i = 0; i < count; i++) /* the collector would free a key whose value is nil */
-        noderef(shape.table->node)[shape.nodes[i]].val.u64 = tvalue_of_boolean(true);
+    for (uint32_t i = 0; i < count; i++) {
+        TValue *v = &noderef(shape.table->node)[shape.nodes[i]].val;
+        if (!tvisstr(v) || strV(v)->len == 0 || strV(v)->len > 31)
+            v->u64 = tvalue_of_boolean(true); /* the collector would free a key whose value is nil */
+    }
     tab_store(d->L, d->vm->shapes.pinned, (int32_t)place, tvalue_of_table(shape.table));
     d->vm->shapes.at[place] = shape;
 }
@@ -138,16 +157,18 @@ static tvalue map(struct decoder *d, uint32_t count, int depth)
     if (count == 0 || count > SHAPE_FIELDS)
         return entries(d, lj_tab_new_ah(d->L, 0, (int32_t)count), count, depth);
 
-    struct read start = d->r;
+    const uint8_t *start = d->r.at;
     /* The count and the first two bytes of the first key select the cache entry. */
-    uint32_t place = (count * 31 + start.at[0] * 7u + start.at[1]) % SHAPES, matched = 0;
+    uint32_t place = (count * 31 + start[0] * 7u + start[1]) % SHAPES, matched = 0;
     struct shape shape = d->vm->shapes.at[place]; /* a nested map may replace the cached one */
     Node *nodes = NULL;
     if (shape.count == count && skip_key(d, &shape, 0)) {
         GCtab *copy = lj_tab_dup(d->L, shape.table);
         nodes = noderef(copy->node);
         do {
-            nodes[shape.nodes[matched]].val.u64 = value(d, depth + 1);
+            TValue *v = &nodes[shape.nodes[matched]].val;
+            if (!tvisstr(v) || !skip_string(d, strV(v)))
+                v->u64 = value(d, depth + 1);
             if (++matched == count)
                 return tvalue_of_table(copy);
         } while (skip_key(d, &shape, matched));
@@ -160,7 +181,7 @@ static tvalue map(struct decoder *d, uint32_t count, int depth)
     entries(d, t, count - matched, depth);
 
     if (++d->vm->shapes.missed % SHAPE_MISSES_PER_INSERT == 0)
-        learn_shape(d, start, t, count, place);
+        learn_shape(d, (struct read){start, d->r.at}, t, count, place);
     return tvalue_of_table(t);
 }
 
@@ -275,27 +296,6 @@ static tvalue general_value(struct decoder *d, int depth)
     }
 }
 
-/* Decodes an unsigned integer of 8, 16 or 32 bits, which is the usual form of a counter or an id. Returns the
- * number of bytes consumed, or 0 if the value has another type. */
-static inline size_t unsigned_number(const uint8_t *p, size_t left, uint8_t tag, tvalue *out)
-{
-    /* Each size is a constant in its own branch. The processor can then predict where the next value of a list
-     * begins, and need not wait for this tag. */
-    if (tag == 0xce && left >= 5) {
-        *out = tvalue_of_number((uint32_t)p[1] << 24 | (uint32_t)p[2] << 16 | (uint32_t)p[3] << 8 | p[4]);
-        return 5;
-    }
-    if (tag == 0xcd && left >= 3) {
-        *out = tvalue_of_number(p[1] << 8 | p[2]);
-        return 3;
-    }
-    if (tag == 0xcc && left >= 2) {
-        *out = tvalue_of_number(p[1]);
-        return 2;
-    }
-    return 0;
-}
-
 /* Decodes one value. The common types are recognised by their first byte, without calling read_next. */
 static inline tvalue value(struct decoder *d, int depth)
 {
@@ -316,11 +316,13 @@ static inline tvalue value(struct decoder *d, int depth)
         return tvalue_of_string(lj_str_new(d->L, (const char *)p + 1, tag & 31u));
     }
 
-    tvalue n;
-    size_t size = unsigned_number(p, left, tag, &n);
-    if (size) {
-        d->r.at += size;
-        return n;
+    uint32_t n;
+    if (read_usual_uint(&d->r, &n))
+        return tvalue_of_number(n);
+
+    if (tag <= 0x8f && depth <= TERM_MAX_DEPTH + 1) { /* a map of up to 15 entries */
+        d->r.at++;
+        return map(d, tag & 15u, depth);
     }
 
     return general_value(d, depth);
@@ -454,13 +456,13 @@ static __attribute__((noinline)) bool push_fixed(lua_State *L, struct vm *vm, co
 
 bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
 {
-    tvalue v;
+    uint32_t n;
     if (len == 1 && data[0] <= 0x7f)
-        v = tvalue_of_number(data[0]);
-    else if (len == 0 || !unsigned_number(data, len, data[0], &v))
+        n = data[0];
+    else if (!read_usual_uint(&(struct read){data, data + len}, &n))
         return push_fixed(L, vm, data, len);
 
-    stack_push(L, v);
+    stack_push(L, tvalue_of_number(n));
     return true;
 }
 
@@ -473,7 +475,8 @@ void decode_value(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
 
 void decode_message(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
 {
-    if (decode_fixed(L, vm, data, len))
+    bool is_table = len && data[0] >= 0x80 && data[0] <= 0x9f;
+    if (!is_table && decode_fixed(L, vm, data, len))
         return;
 
     decode_value(L, data, len, 0);

@@ -404,6 +404,24 @@ static void map(struct encoder *e, uint32_t count, struct level *here)
         put(e->out->data + head, e->out->data[head], written, count > UINT16_MAX ? 4 : 2);
 }
 
+/* Writes the elements from `i` on while they are whole numbers of 32 bits without a sign, and returns the index at
+ * which it has stopped. This loop makes no call, so the position stays in a register. */
+static inline uint32_t unsigned_run(struct encoder *e, const GCtab *t, uint32_t i, uint32_t count)
+{
+    const TValue *array = tab_array(t);
+    uint8_t *at = e->at, *end = e->end;
+    for (uint32_t stop = count < t->asize ? count + 1 : t->asize; i < stop && end - at >= MAX_NUMBER; i++) {
+        /* The addition moves the whole part of such a number into the low bits. */
+        uint32_t n = (uint32_t)tvalue_of_number(array[i].n + 0x1p52);
+        if (tvalue_of_number(n) != array[i].u64)
+            break;
+        at = put_integer(at, n);
+    }
+
+    e->at = at;
+    return i;
+}
+
 static void list(struct encoder *e, uint32_t count, struct level *here)
 {
     reserve(e, MAX_HEAD, here->up);
@@ -412,7 +430,7 @@ static void list(struct encoder *e, uint32_t count, struct level *here)
     else
         e->at = put_count(e->at, 0x90, count);
 
-    for (uint32_t i = 1; i <= count; i++) {
+    for (uint32_t i = 1; i <= count && (i = unsigned_run(e, here->table, i, count)) <= count; i++) {
         const TValue *v = lj_tab_getint((GCtab *)(uintptr_t)here->table, (int32_t)i);
         here->key = tvalue_of_number(i);
         value(e, v ? v->u64 : TVALUE_NIL, here);

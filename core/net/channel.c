@@ -138,7 +138,10 @@ int channel_feed(struct channel *c, const uint8_t *data, size_t len)
     if (len == 0)
         return 0;
 
-    if (c->in_used) {
+    /* Long frames rarely end where a read does, so moving the rest each time would copy half of all bytes again.
+     * With TLS, the room that these bytes will need is not known. */
+    bool has_room = !c->tls && c->in.cap - c->in.len >= len;
+    if (c->in_used == c->in.len || !has_room) {
         buf_consume(&c->in, c->in_used);
         c->in_used = 0;
     }
@@ -182,4 +185,15 @@ int channel_seal(struct channel *c, const void *data, size_t len)
 {
     ASSERT(c->open);
     return c->tls ? tls_write(c->tls, data, len) : buf_append(&c->out, data, len);
+}
+
+int channel_seal_buf(struct channel *c, struct buf *frames)
+{
+    if (c->tls || c->out.len > 0)
+        return channel_seal(c, frames->data, frames->len);
+
+    struct buf empty = c->out;
+    c->out = *frames;
+    *frames = empty;
+    return 0;
 }

@@ -288,13 +288,13 @@ static bool write_turn(struct link *l)
         if (!err && l->plain.len == 0)
             break;
 
+        sealed += l->plain.len;
         if (!err)
-            err = channel_seal(l->channel, l->plain.data, l->plain.len);
+            err = channel_seal_buf(l->channel, &l->plain);
         if (err) {
             fail(l);
             return false;
         }
-        sealed += l->plain.len;
     }
 
     if (l->goodbye_said)

@@ -88,7 +88,7 @@ struct link {
     struct channel *channel;  /* the channel of `conn` */
     bool busy;                /* the event loop is writing, so other threads only queue their messages */
     bool failed;              /* writing failed; the event loop will close the connection */
-    struct buf plain;         /* frames about to be passed to channel_seal */
+    struct buf plain;         /* frames about to be passed to channel_seal_buf */
     atomic_uint reader_waits; /* the event loop is waiting for the wire lock, so writers release it early */
 };
 

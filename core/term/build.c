@@ -383,24 +383,6 @@ void build_raw(struct build *b, const uint8_t *data, size_t len)
     b->buf->len += len;
 }
 
-void build_key(struct build *b, const char *key)
-{
-    ASSERT(key);
-    build_string(b, key, strlen(key));
-}
-
-void build_kstring(struct build *b, const char *key, const char *s)
-{
-    build_key(b, key);
-    build_cstring(b, s);
-}
-
-void build_kint(struct build *b, const char *key, int64_t v)
-{
-    build_key(b, key);
-    build_int(b, v);
-}
-
 void build_kbool(struct build *b, const char *key, bool v)
 {
     build_key(b, key);

@@ -10,6 +10,7 @@
 
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 #include "base/buf.h"
 #include "term/term.h"
 
@@ -49,11 +50,24 @@ void build_uint64(struct build *b, uint64_t v); /* boxed */
 /* Appends bytes that already encode exactly one value. */
 void build_raw(struct build *b, const uint8_t *data, size_t len);
 
+/* Writes a map's key. It is inline, so that the compiler measures a constant key. */
+static inline void build_key(struct build *b, const char *key)
+{
+    build_string(b, key, strlen(key));
+}
+
 /* These functions write a map entry whose key is a C string. */
-void build_kstring(struct build *b, const char *key, const char *s);
-void build_kint(struct build *b, const char *key, int64_t v);
+static inline void build_kstring(struct build *b, const char *key, const char *s)
+{
+    build_key(b, key);
+    build_cstring(b, s);
+}
+static inline void build_kint(struct build *b, const char *key, int64_t v)
+{
+    build_key(b, key);
+    build_int(b, v);
+}
 void build_kbool(struct build *b, const char *key, bool v);
 void build_kraw(struct build *b, const char *key, const uint8_t *data, size_t len);
-void build_key(struct build *b, const char *key);
 
 #endif

@@ -24,7 +24,7 @@ static int register_(lua_State *L)
     struct rt *rt = vm_rt(L);
     const char *name = check_name(L, 1, "name", &len);
     struct pid pid = vm_self(L)->pid;
-    if (!lua_isnoneornil(L, 2))
+    if (!ident_known(vm_state(L), L, 2, &pid) && !lua_isnoneornil(L, 2))
         pid = vm_check_pid(L, 2);
     if (!nodes_is_self(&rt->nodes, pid.node))
         return vm_raise_argument(L, "pid", "a pid on this node", 2);

@@ -86,10 +86,11 @@ static void fire(struct thread *t, struct timer *base)
 static struct msg *message_for(lua_State *L, int idx, struct named_dest *n)
 {
     struct pid to = PID_NONE;
-    if (address_coerce(L, idx))
+    bool is_known = ident_known(vm_state(L), L, idx, &to);
+    if (!is_known && address_coerce(L, idx))
         return address_forward(L, vm_state(L), idx, MSG_SEND);
 
-    if (!vm_check_named(L, idx, "dest", n) && !vm_to_pid(L, idx, &to))
+    if (!is_known && !vm_check_named(L, idx, "dest", n) && !vm_to_pid(L, idx, &to))
         n->name = lua_type(L, idx) == LUA_TSTRING ? lua_tolstring(L, idx, &n->name_len) : NULL;
     if (pid_is_none(to) && n->name_len == 0)
         vm_raise_argument(L, "dest", "a pid, a registered name or { name =, node = }", idx);

@@ -19,6 +19,22 @@ describe("values", function()
     equal(echo(nil), nil)
   end)
 
+  it("a long list of numbers is decoded as it was encoded", function()
+    local core = require "dozor.core"
+    local values = { 0, 127, 128, 255, 256, 65535, 65536, 2 ^ 32 - 1, 2 ^ 32, 2 ^ 52, -1, 0.5, 300.25, 2 ^ -1074, math.huge, "7", true }
+    local list = {}
+    for i = 1, 30000 do list[i] = i % 100 == 0 and values[i / 100 % #values + 1] or i * 7 end
+    equal(core.unpack(core.pack(list)), list)
+    equal(1 / core.unpack(core.pack { 1, -1 / math.huge })[2], -math.huge)
+  end)
+
+  it("a table is decoded with its own strings, after many others with the same keys", function()
+    local core = require "dozor.core"
+    for _, status in ipairs { "running", "running!", "runnin", "runNing", "", ("r"):rep(32), 7, { "running" }, "running" } do
+      for _ = 1, 100 do equal(core.unpack(core.pack { status = status, kind = "a" }), { status = status, kind = "a" }) end
+    end
+  end)
+
   it("NaN arrives as NaN", function()
     local nan = echo(0 / 0)
     truthy(nan ~= nan)

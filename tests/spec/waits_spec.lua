@@ -79,6 +79,38 @@ describe("receive", function()
     equal(dozor.receive(0), 2)
     expect_no_message(0)
   end)
+
+  it("by fields takes the oldest match, whatever earlier receives have skipped or removed", function()
+    local ending = ("z"):rep(40) -- only the end of a long word is remembered
+    local tags, seed = { "red", "green", "re", "", "a" .. ending, "b" .. ending }, 1
+    local function draw(count)
+      seed = seed * 16807 % 2147483647
+      return seed % count + 1
+    end
+
+    local function exercise()
+      local queued = {}
+      for number = 1, 2000 do
+        local step, tag = draw(7), tags[draw(2) == 1 and 1 or draw(#tags)]
+        if step <= 3 then
+          table.insert(queued, { tag = tag, number = number, padding = ("r"):rep(draw(2) == 1 and 200 or 0) })
+          send_to_self(queued[#queued])
+        elseif step == 4 then
+          equal((dozor.receive(0)), table.remove(queued, 1))
+        else
+          local at = 1
+          while queued[at] and queued[at].tag ~= tag do at = at + 1 end
+          equal((dozor.receive(0, { tag = tag })), queued[at] and table.remove(queued, at))
+        end
+        if draw(20) == 1 then dozor.sleep(0) end
+      end
+    end
+
+    -- The two processes share a worker, and take turns.
+    local refs = {}
+    for i = 1, 2 do refs[i] = select(2, dozor.spawn(exercise, nil, { monitor = true })) end
+    for _, ref in ipairs(refs) do equal(dozor.receive(60000, { ref = ref }).reason, "normal") end
+  end)
 end)
 
 describe("await", function()

@@ -298,6 +298,27 @@ static void invalid_pid_string_is_rejected_and_no_process_formats_as_empty(void 
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
+static void numbers_of_every_width_are_read(void **state)
+{
+    static const double numbers[] = {0,     127,        128,    255,  256, 65535,
+                                     65536, 0x1p32 - 1, 0x1p32, -200, 0.5, 70000};
+    dz_builder *b = *state;
+    uint32_t count = sizeof numbers / sizeof *numbers;
+    dz_builder_array(b, count);
+    for (uint32_t i = 0; i < count; i++)
+        dz_builder_number(b, numbers[i]);
+
+    double d = -1;
+    dz_reader r = dz_builder_read(b);
+    assert_true(dz_reader_array(&r, &count));
+    for (uint32_t i = 0; i < count; i++) {
+        dz_reader skipping = r;
+        assert_true(dz_reader_number(&skipping, NULL));
+        assert_true(dz_reader_number(&r, &d) && d == numbers[i]);
+    }
+    assert_false(dz_reader_number(&r, &d));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -317,6 +338,7 @@ int main(void)
         TEST(lua_literal_may_have_a_byte_order_mark_but_no_undefined_variable),
         HOSTED(pid_round_trips_through_values_and_strings),
         HOSTED(invalid_pid_string_is_rejected_and_no_process_formats_as_empty),
+        TEST(numbers_of_every_width_are_read),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

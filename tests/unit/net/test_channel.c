@@ -179,6 +179,42 @@ static void foreign_protocol_is_rejected_at_the_first_byte(void **state)
     }
 }
 
+static void stream_of_long_frames_arrives_whole_in_a_bounded_buffer(void **state)
+{
+    (void)state;
+    static uint8_t data[FRAME_MAX_PAYLOAD];
+    struct ends e;
+    struct buf frames = {};
+    struct frame f;
+    unsigned received = 0;
+    ends_open(&e, NULL, NULL);
+
+    for (unsigned i = 0; i < 50; i++) {
+        memset(data, (int)i, sizeof data);
+        buf_clear(&frames);
+        assert_int_equal(
+            frame_encode(&frames, &(struct frame){.type = FRAME_URGENT, .data = data, .len = sizeof data}),
+            0);
+        assert_int_equal(channel_seal_buf(&e.dialler, &frames), 0);
+    }
+
+    const struct buf *out = &e.dialler.out;
+    for (size_t at = 0, step = 50000; at < out->len; at += step) {
+        assert_int_equal(
+            channel_feed(&e.acceptor, out->data + at, out->len - at < step ? out->len - at : step), 0);
+        while (channel_next(&e.acceptor, CHANNEL_ALLOW(FRAME_URGENT), &f) == 1) {
+            memset(data, (int)received++, sizeof data);
+            assert_int_equal(f.len, sizeof data);
+            assert_memory_equal(f.data, data, sizeof data);
+        }
+    }
+
+    assert_int_equal(received, 50);
+    assert_true(e.acceptor.in.cap <= 4 * FRAME_MAX_PAYLOAD);
+    buf_fini(&frames);
+    ends_close(&e);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -187,6 +223,7 @@ int main(void)
         cmocka_unit_test(different_secrets_are_noticed_on_both_sides),
         cmocka_unit_test(acceptor_buffers_at_most_one_record_before_validating_it),
         cmocka_unit_test(foreign_protocol_is_rejected_at_the_first_byte),
+        cmocka_unit_test(stream_of_long_frames_arrives_whole_in_a_bounded_buffer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

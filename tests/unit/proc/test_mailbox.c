@@ -84,6 +84,28 @@ static void a_message_can_go_to_the_front(void **state)
     expect(&box, (uint64_t[]){3, 1, 2}, 3);
 }
 
+static void mark_of_a_search_never_covers_a_message_that_it_has_not_seen(void **state)
+{
+    (void)state;
+    struct mailbox box;
+    fill(&box, 4);
+    struct msg *second = msg_next(box.head), *third = msg_next(second);
+
+    box.ruled_out = third;
+    mailbox_take(&box, second, third);
+    msg_free(third);
+    msg_free(mailbox_pop(&box));
+    assert_ptr_equal(box.ruled_out, second);
+
+    msg_free(mailbox_pop(&box));
+    assert_null(box.ruled_out);
+
+    box.ruled_out = box.head;
+    mailbox_push_front(&box, numbered(5));
+    assert_null(box.ruled_out);
+    expect(&box, (uint64_t[]){5, 4}, 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -91,6 +113,7 @@ int main(void)
         cmocka_unit_test(any_message_can_be_taken_out),
         cmocka_unit_test(the_only_message_can_be_taken_out),
         cmocka_unit_test(a_message_can_go_to_the_front),
+        cmocka_unit_test(mark_of_a_search_never_covers_a_message_that_it_has_not_seen),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -66,6 +66,24 @@ static void look_skips_messages_without_its_word_and_reports_how_far_it_came(voi
                  "eq(select(2, core.look(nil, nil, 'other')).n, 1)");
 }
 
+static void receive_by_fields_marks_the_messages_that_it_has_ruled_out(void **state)
+{
+    (void)state;
+    struct machine *m = machine_new();
+    machine_run(
+        m,
+        "dozor.spawn(function()\n"
+        "  for _, tag in ipairs { 'a', 'b', 'wanted', 'c' } do dozor.send(dozor.self(), { tag = tag }) end\n"
+        "  for _ = 1, 2 do dozor.receive(0, { tag = 'wanted' }) end\n"
+        "  dozor.sleep('infinity')\n"
+        "end, nil, { name = 'p' }) dozor.sleep(1)");
+
+    const struct mailbox *box = &table_find(&m->rt.table, names_whereis(&m->rt.names, "p", 1))->proc->mail;
+    assert_non_null(box->tail);
+    assert_ptr_equal(box->ruled_out, box->tail);
+    machine_delete(m);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -73,6 +91,7 @@ int main(void)
         cmocka_unit_test(event_wakes_only_its_waiter),
         cmocka_unit_test(waiting_fails_outside_a_process),
         cmocka_unit_test(look_skips_messages_without_its_word_and_reports_how_far_it_came),
+        cmocka_unit_test(receive_by_fields_marks_the_messages_that_it_has_ruled_out),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

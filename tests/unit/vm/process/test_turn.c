@@ -58,6 +58,49 @@ static void handler_error_ends_the_process_and_fails_the_call(void **state)
     machine_delete(m);
 }
 
+static void call_that_ends_a_time_slice_is_handled_before_its_caller_gives_way(void **state)
+{
+    (void)state;
+    machine_test("local sent, handled, turns = 0, 0, 0\n"
+                 "local pid = dozor.spawn { init = function() end, handle_call = function(msg, _, from)\n"
+                 "  handled = handled + 1\n"
+                 "  if msg.fails then return dozor.reply_error(from, { code = 'no' }) end\n"
+                 "  return msg.reply\n"
+                 "end }\n"
+                 "local other = dozor.spawn(function()\n"
+                 "  while dozor.receive() do turns = turns + (sent == handled and 1 or 1000) end\n"
+                 "end)\n"
+                 "for i, msg in ipairs { {}, { reply = 7 }, { reply = { 'x' } }, { reply = 1LL }, { fails = "
+                 "true } } do\n"
+                 "  dozor.send(other, true)\n"
+                 "  for _ = 1, 200 do\n"
+                 "    sent = sent + 1\n"
+                 "    if msg.fails then fails('no', dozor.call, pid, msg) else eq(dozor.call(pid, msg), "
+                 "msg.reply) end\n"
+                 "    eq(core.last_callee(), pid)\n"
+                 "  end\n"
+                 "  eq(turns, i)\n"
+                 "end\n");
+}
+
+static void caller_that_is_killed_while_it_gives_way_does_not_go_on(void **state)
+{
+    (void)state;
+    machine_test(
+        "local pid = dozor.spawn { init = function() end, handle_call = function(msg) return { msg } end }\n"
+        "local replies, at_kill = 0, nil\n"
+        "local caller, ref = dozor.spawn(function()\n"
+        "  dozor.send(dozor.receive(), 'begun')\n"
+        "  while true do replies = replies + dozor.call(pid, 1)[1] end\n"
+        "end, nil, { monitor = true })\n"
+        "dozor.send(caller, dozor.self())\n"
+        "dozor.receive()\n"
+        "at_kill = replies\n"
+        "dozor.kill(caller)\n"
+        "eq(dozor.receive(1000, { ref = ref }).reason, 'killed')\n"
+        "eq(at_kill > 0, true) eq(replies, at_kill) eq(dozor.call(pid, 2), { 2 })\n");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -65,6 +108,8 @@ int main(void)
         cmocka_unit_test(missing_handler_is_reported_once),
         cmocka_unit_test(process_description_names_its_behavior),
         cmocka_unit_test(handler_error_ends_the_process_and_fails_the_call),
+        cmocka_unit_test(call_that_ends_a_time_slice_is_handled_before_its_caller_gives_way),
+        cmocka_unit_test(caller_that_is_killed_while_it_gives_way_does_not_go_on),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

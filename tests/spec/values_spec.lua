@@ -35,6 +35,14 @@ describe("values", function()
     end
   end)
 
+  it("a map that repeats a key is decoded with the last value", function()
+    local core = require "dozor.core"
+    local long = "\xa1z\xbd" .. ("x"):rep(29) -- these 32 bytes are also the encoding of the last entry
+    for _ = 1, 100 do equal(core.unpack "\x83\xa1k\1\xa1k\xa1b\xa1z\2", { k = "b", z = 2 }) end
+    equal(core.unpack("\x83\xa1k\xd9\x20" .. long .. "\xa1k\xa0" .. long), { k = "", z = ("x"):rep(29) })
+    equal(core.unpack "\x83\xa1k\xa1c\xa1k\xa1b\xa1z\2", { k = "b", z = 2 })
+  end)
+
   it("NaN arrives as NaN", function()
     local nan = echo(0 / 0)
     truthy(nan ~= nan)

@@ -166,9 +166,9 @@ static tvalue map(struct decoder *d, uint32_t count, int depth)
         GCtab *copy = lj_tab_dup(d->L, shape.table);
         nodes = noderef(copy->node);
         do {
-            TValue *v = &nodes[shape.nodes[matched]].val;
-            if (!tvisstr(v) || !skip_string(d, strV(v)))
-                v->u64 = value(d, depth + 1);
+            const TValue *usual = &tab_nodes(shape.table)[shape.nodes[matched]].val;
+            bool is_usual = tvisstr(usual) && skip_string(d, strV(usual));
+            nodes[shape.nodes[matched]].val.u64 = is_usual ? usual->u64 : value(d, depth + 1);
             if (++matched == count)
                 return tvalue_of_table(copy);
         } while (skip_key(d, &shape, matched));

@@ -537,6 +537,9 @@ function M.note_once(what)
 end
 
 --- `note_once` for the name of a process.
-function M.note_name(name) return M.loading() ~= nil and M.note_once(("registers the name '%s'"):format(name)) end
+function M.note_name(name)
+  if not M.loading() then return false end
+  return M.note_once(("registers the name '%s'"):format(name))
+end
 
 return M

@@ -135,10 +135,13 @@ function M.event(event)
 
   local data = event.data
   if data ~= nil and type(data) ~= "string" then data = core.json_encode_reply(data) end
+  if data and (data:find("\n", 1, true) or data:find("\r", 1, true)) then -- much faster than gsub
+    data = data:gsub("\r\n?", "\n"):gsub("\n", "\ndata: ")
+  end
   return event_line("event", "event", event.event)
     .. event_line("id", "id", event.id)
     .. event_line("retry_ms", "retry", event.retry_ms)
-    .. (data and "data: " .. data:gsub("\r\n?", "\n"):gsub("\n", "\ndata: ") .. "\n" or "")
+    .. (data and "data: " .. data .. "\n" or "")
     .. "\n"
 end
 

@@ -8,6 +8,13 @@
 #include "base/utf8.h"
 #include "vm/state/lib.h"
 
+/* Adds a copy of a function for processors with AVX2. The loader chooses one before TSan is ready for that. */
+#if defined(__x86_64__) && !__has_feature(thread_sanitizer)
+#define ALSO_FOR_AVX2 [[gnu::target_clones("avx2", "default")]]
+#else
+#define ALSO_FOR_AVX2
+#endif
+
 /* format_number(number) -> text */
 static int format_number(lua_State *L)
 {
@@ -98,7 +105,7 @@ static inline uint8_t hex_value(uint8_t c)
 }
 
 /* hex_encode(data) -> text in lower case */
-static int hex_encode(lua_State *L)
+ALSO_FOR_AVX2 static int hex_encode(lua_State *L)
 {
     const uint8_t *data = (const uint8_t *)luaL_checkstring(L, 1);
     size_t len = lua_objlen(L, 1);
@@ -113,7 +120,7 @@ static int hex_encode(lua_State *L)
 }
 
 /* hex_decode(text) -> data or nothing */
-static int hex_decode(lua_State *L)
+ALSO_FOR_AVX2 static int hex_decode(lua_State *L)
 {
     const uint8_t *text = (const uint8_t *)luaL_checkstring(L, 1);
     size_t digits = lua_objlen(L, 1), len = digits / 2;

@@ -63,8 +63,10 @@ static inline bool read_usual_uint(struct read *r, uint32_t *out)
     } else if (left >= 2 && *p == 0xcc) {
         *out = p[1];
         r->at += 2;
+    } else {
+        return false;
     }
-    return r->at != p;
+    return true;
 }
 
 /* Typed reads. If the next value has another type, they return ERR_FORMAT and do not move the cursor. */

@@ -1,5 +1,7 @@
 #include "cluster/busy.h"
 
+#include "term/term.h"
+
 #define SLOW_MESSAGE_MS 500u
 #define TICK_MS         16u /* the unit of pace.slow_ticks */
 #define LATEST_MS       ((UINT64_C(1) << 39) - 1)
@@ -105,8 +107,8 @@ struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
     if (verdict == STUCK || (verdict != KEEPS_UP && !protects_slow_receiver))
         return (struct busy){};
 
-    /* By default, the last 16th of a mailbox has room for the largest message. */
-    busy.is_blocked = verdict == BLOCKED && !exceeds(load, limit, 15, 16);
+    bool fits_any_message = (load & LOAD_BYTES) + TERM_MAX_BYTES <= (limit & LOAD_BYTES);
+    busy.is_blocked = verdict == BLOCKED && fits_any_message && !exceeds(load, limit, 15, 16);
     busy.receiver = to;
     return busy;
 }

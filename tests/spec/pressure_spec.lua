@@ -81,6 +81,23 @@ describe("a slow receiver loses nothing", function()
     equal(finish(pid), CASTS)
   end, WAIT_MS)
 
+  it("on the senders' worker, if each message takes a whole time slice", function()
+    local SENDERS, EACH, count, file = 3, 25, 0, ("x"):rep(2 ^ 22)
+    local computer = {
+      init = function() return {} end,
+      handle_call = function() return count end,
+      handle_cast = function()
+        local began = os.clock()
+        repeat until is_simulated or os.clock() - began > 0.012
+        count = count + 1
+      end,
+    }
+    local pid = dozor.spawn(computer, {}, { mailbox_limit = { bytes = 130 * 2 ^ 20 } })
+    for _ = 1, SENDERS do dozor.spawn(function() flood(pid, EACH, file) end, {}, { monitor = true }) end
+    for _ = 1, SENDERS do equal(dozor.receive(WAIT_MS).reason, "normal") end
+    equal(finish(pid), SENDERS * EACH)
+  end, WAIT_MS)
+
   it("after one slow message", function()
     local pid = consumer { wait_ms = is_simulated and 3000 or 700, waits = 1 }
     flood(pid)
@@ -246,6 +263,17 @@ describe("a sender does not pause", function()
     wait_until(function() return dozor.call("ping", "count", WAIT_MS) + dozor.call("pong", "count", WAIT_MS) == 3 * CASTS end, WAIT_MS)
     truthy(dozor.now() - began < 400 or not is_simulated, dozor.now() - began .. " ms")
     for _, pid in ipairs(peers) do dozor.stop(pid) end
+  end, WAIT_MS)
+
+  it("later, for a cast of a coroutine whose resumer could not yield", function()
+    local busy = dozor.spawn(function() dozor.sleep "infinity" end, {}, { mailbox_limit = LIMIT })
+    local echo = dozor.spawn { init = function() return {} end, handle_call = function(n) return n end }
+    flood(busy, LIMIT / 2)
+    string.gsub("x", "x", function() coroutine.wrap(flood)(busy, 5) end)
+
+    for n = 1, 200 do equal(dozor.call(echo, n), n) end -- one of these calls ends the time slice
+    dozor.kill(busy)
+    dozor.stop(echo)
   end, WAIT_MS)
 
   it("where Lua cannot yield", function()

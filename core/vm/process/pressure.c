@@ -174,14 +174,6 @@ bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest 
     return begin(vm, pause_for(vm, to, name, name_id));
 }
 
-/* A yield gives no time to another worker, and none to a receiver that is waiting in its handler. */
-static bool needs_more_than_a_yield(const struct vm *vm, const struct slot *receiver)
-{
-    if (!is_here(vm, receiver))
-        return true;
-    return receiver->proc && receiver->proc->wait && !pressure_has_deadline(vm->running->proc);
-}
-
 /* A single message is no backlog, however long it is. Its sender may be about to monitor the receiver. */
 static bool has_backlog_here(const struct vm *vm, const struct slot *receiver)
 {
@@ -198,8 +190,11 @@ int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver)
 
     struct pid to = {table_node(receiver), receiver->index,
                      atomic_load_explicit(&receiver->gen, memory_order_relaxed)};
-    if (needs_more_than_a_yield(vm, receiver) && lua_isyieldable(L) &&
-        begin(vm, (struct pause){.kind = PAUSE_LOCAL, .to = to}))
+
+    /* A yield is not enough for a busy receiver, even on this worker, because it may take only one message in its
+     * time slice. Only a sender with a deadline makes do with that. */
+    bool may_pause = lua_isyieldable(L) && !(is_here(vm, receiver) && pressure_has_deadline(co->proc));
+    if (may_pause && begin(vm, (struct pause){.kind = PAUSE_LOCAL, .to = to}))
         return wait_park(L);
 
     /* Most handlers end soon after their one message, and giving way then needs no coroutine of their own. */

@@ -148,6 +148,15 @@ for _, place in ipairs { "its sender's node", "another node" } do
   end)
 end
 
+test("such a receiver also loses nothing if a message exceeds the last 16th of its limit in bytes", function()
+  local options = { asks_each = dozor.spawn("consumer", { { call_ms = 4500 } }), asks_first = 3 }
+  local receiver = dozor.spawn("consumer", { options }, { mailbox_limit = { bytes = 2 ^ 27 } })
+  local sender = dozor.spawn("consumer", { { next = receiver, copies = 14 } })
+  dozor.cast(sender, FILE:rep(13))
+  test.equal(dozor.call(sender, "count", "infinity"), 1)
+  test.equal(count_of(receiver), 14)
+end)
+
 for _, shape in ipairs { "two nodes", "twenty local processes" } do
   test(("a cycle of nearly full mailboxes over %s keeps moving"):format(shape), function()
     local size, count, ring = shape == "two nodes" and 2 or 20, 1700, {}

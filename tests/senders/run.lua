@@ -111,7 +111,12 @@ local function disturb(cell, record)
     os.remove(blocker_of(cell))
   elseif cell.command then
     assert(wait_for(cell, record, function() return #record.got >= cell.command_at end), "the first messages do not arrive")
-    local exit_code, output = command(unpack(cell.command))
+    local is_ok, exit_code, output
+    wait_for(cell, record, function() -- a node that is starting many programs may not reply to the search in time
+      is_ok, exit_code, output = pcall(command, unpack(cell.command))
+      return is_ok or not (exit_code.message or exit_code):find "there is no child.*no reply from"
+    end)
+    assert(is_ok, exit_code)
     assert(exit_code == 0, output)
   end
 end

@@ -181,7 +181,8 @@ local function search(word, id)
   return replies, silent
 end
 
---- Resolves a path such as "meters/inner/c-17" one level at a time. Returns nil if a level is missing.
+--- Resolves a path such as "meters/inner/c-17" one level at a time. Returns nil if a level is missing,
+--- and then also the nodes that may have that level, but have not replied.
 local function descend(path)
   local first, rest = path:match "^([^/]+)/(.+)$"
   if not first then return end
@@ -190,7 +191,8 @@ local function descend(path)
 
   -- The first two levels are resolved together, because they may name a unit, which can be on any node.
   local sup, target
-  for _, found in ipairs(merge((search(id_in(first), id_in(second))))) do
+  local replies, silent = search(id_in(first), id_in(second))
+  for _, found in ipairs(merge(replies)) do
     if found.inner and found.path == first and not found.local_supervisors then sup = found.inner end
     if found.unit and found.path == first .. "/" .. second then target = found end
   end
@@ -204,14 +206,16 @@ local function descend(path)
     if not id then return end
     if rest == "" then rest = nil end
     local ok, child = pcall(core_request.call, sup, core_request.CHILD, id_in(id), nodes.LIMIT_MS)
+    if not ok and child.code == "timeout" then return nil, { { node = process.node_of(sup) } } end
     if not ok or not child then return end
     child = M.plain(child)
     target = { path = path, sup = sup, child = child, pid = child.pid }
     if rest then sup = child.pid end
   end
 
-  if rest and target and target.unit then return end
-  if target and target.pid and is_supervisor(target.pid) then target.inner = target.pid end
+  if not target then return nil, silent end
+  if rest and target.unit then return end
+  if target.pid and is_supervisor(target.pid) then target.inner = target.pid end
   return target
 end
 
@@ -232,10 +236,11 @@ end
 ---@return dozor.inspect.Target?
 ---@return { node: string }[] silent
 function M.maybe(word, node)
-  local target = descend(word)
+  local target, silent_on_path = descend(word)
   if target then return target, {} end
 
   local replies, silent = search(word)
+  if #silent == 0 then silent = silent_on_path or silent end
   local targets = merge(replies)
   if node and #targets > 1 then targets = prefer(targets, node) end
   if #targets <= 1 then return targets[1], silent end

@@ -303,3 +303,17 @@ test("idle_timeout_ms warns if the template is a supervisor", function()
   end
   test.equal(counts, { 1, 1, 1, 0 })
 end)
+
+test("a command names the node whose supervisor has not replied, and does not just deny that the child exists", function()
+  dozor.supervisor.start { name = "busy", children = { { id = "c", behavior = "consumer" } } }
+  local request = require "dozor.runtime.request"
+  local call = request.call
+  function request.call(dest, operation, ...)
+    if operation == request.CHILD then error({ code = "timeout" }, 0) end
+    return call(dest, operation, ...)
+  end
+
+  local is_ok, err = pcall(require("dozor.inspect.find").one, "busy/c")
+  request.call = call
+  assert(not is_ok and err.message:find("no reply from " .. dozor.node(), 1, true), err.message)
+end)

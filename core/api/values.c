@@ -106,7 +106,9 @@ bool dz_reader_number(dz_reader *reader, double *out)
 {
     struct read r = cursor(reader);
     uint32_t n;
-    if (!out || !read_usual_uint(&r, &n) || r.at == r.end) /* the end may be that of a conversion */
+
+    /* The last value takes the general path, because only that path calls conversion_advance. */
+    if (!out || !read_usual_uint(&r, &n) || r.at == r.end)
         return read_any_number(reader, out);
 
     *out = n;

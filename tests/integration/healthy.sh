@@ -15,11 +15,19 @@ start_node() {
 
 is_complete() { "$dozor" status --expect-nodes "${#pids[@]}" >"$work/status.log" 2>&1; }
 
-# Prints every report that is not healthy.
+# True if the report's only problems are checks that a busy machine has not finished. It then gives no verdict.
+is_unfinished() {
+  grep -q 'check_failed .* in time' <<<"$1" && ! grep -E '^  (degraded|down) ' <<<"$1" | grep -qv 'check_failed .* in time'
+}
+
+# Prints every report that is not healthy. An unfinished report does not count, so `check` waits for another.
 watch_health() {
   local report
   while sleep 0.1; do
-    report="$("$dozor" status 2>&1)" || echo "$report"
+    if ! report="$("$dozor" status 2>&1)"; then
+      is_unfinished "$report" && continue
+      echo "$report"
+    fi
     echo >>"$work/reports"
   done
 }

@@ -25,6 +25,7 @@ local me = peers.me
 
 ---@class dozor.coordinator.ProcessClaim: dozor.coordinator.Claim
 ---@field requester dozor.Pid the durable process, or the coordinator during `edit`
+---@field follows_crash? boolean the record had the mark of a crash when it was granted
 
 local by_monitor = {} ---@type table<any, dozor.coordinator.ProcessClaim>
 local is_awaiting_store = false
@@ -162,7 +163,7 @@ function M.grant(request)
   local claim, record = open_claim(request.key, request.pid, "start")
 
   claims.step(claim, "grant", request.pid)
-  claim.has_activation = true
+  claim.has_activation, claim.follows_crash = true, record.follows_crash
   lifecycle.end_operation(claim)
 
   record.generation = core.lease_generation()
@@ -233,6 +234,9 @@ function M.on_down(ref, reason)
   local claim = by_monitor[ref]
   if not claim then return end
   by_monitor[ref] = nil
+
+  -- A process that had exited before it got its record has run nothing, so the record keeps its mark.
+  if reason == "noproc" then claim.has_run = claim.follows_crash end
 
   local _, must_clean_up = claims.step(claim, "exit", reason)
   if must_clean_up then tasks.start(claims.release, claim) end

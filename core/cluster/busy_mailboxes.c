@@ -101,21 +101,20 @@ static void renew(struct busy_mailboxes *b, struct made *a, uint64_t now_ms)
 }
 
 /* True if a sender that the latest frame let continue must now pause. That cannot wait for the next check. */
-static bool has_become_urgent(struct busy_mailboxes *b, const struct made *a)
+static bool has_become_urgent(struct busy sent, struct busy now)
 {
-    struct busy now = busy_examine(b->rt, a->to, a->name_id);
-    return now.is_nearly_full > a->sent.is_nearly_full || now.is_blocked < a->sent.is_blocked;
+    return (now.is_nearly_full && !sent.is_nearly_full) || (sent.is_blocked && !now.is_blocked);
 }
 
 void busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, uint64_t id, struct pid to,
-                             uint32_t name_id)
+                             uint32_t name_id, struct busy busy)
 {
     struct made *a = NULL;
     for (struct list *at = b->made.next; !a && at != &b->made; at = at->next) {
         struct made *other = list_entry(at, struct made, all);
         a = other->node == node && other->id == id ? other : NULL;
     }
-    if (a && pid_eq(a->to, to) && !has_become_urgent(b, a))
+    if (a && pid_eq(a->to, to) && !has_become_urgent(a->sent, busy))
         return;
 
     if (!a && (a = mem_alloc(sizeof *a)) != NULL) {

@@ -37,10 +37,10 @@ static inline uint64_t busy_mailboxes_key(const struct nodes *nodes, uint32_t no
     return hash_mix(hash_mix(id) + nodes_resolve(nodes, node));
 }
 
-/* Announces a busy destination to `node`, which has sent it a message under `id`. `to` and `name_id` are as in
- * busy_examine, so the announcement of a name passes from its owner to its vacancy, and on to the next owner. */
+/* Announces a busy destination to `node`, which has sent it a message under `id`. `busy` is the result of
+ * busy_examine for `to` and `name_id`. The announcement of a name passes from its owner to its vacancy, and on to the next owner. */
 void busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, uint64_t id, struct pid to,
-                             uint32_t name_id);
+                             uint32_t name_id, struct busy busy);
 /* Handles the body of a CLUSTER_BUSY frame from `node`. Errors: ERR_FORMAT. */
 int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_t *body, size_t len);
 /* Returns what another node has announced about a destination. The result has a `receiver` only if the mailbox is

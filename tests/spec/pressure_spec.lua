@@ -81,22 +81,34 @@ describe("a slow receiver loses nothing", function()
     equal(finish(pid), CASTS)
   end, WAIT_MS)
 
-  it("on the senders' worker, if each message takes a whole time slice", function()
-    local SENDERS, EACH, count, file = 3, 25, 0, ("x"):rep(2 ^ 22)
-    local computer = {
-      init = function() return {} end,
-      handle_call = function() return count end,
-      handle_cast = function()
-        local began = os.clock()
-        repeat until is_simulated or os.clock() - began > 0.012
-        count = count + 1
-      end,
-    }
-    local pid = dozor.spawn(computer, {}, { mailbox_limit = { bytes = 130 * 2 ^ 20 } })
-    for _ = 1, SENDERS do dozor.spawn(function() flood(pid, EACH, file) end, {}, { monitor = true }) end
-    for _ = 1, SENDERS do equal(dozor.receive(WAIT_MS).reason, "normal") end
-    equal(finish(pid), SENDERS * EACH)
-  end, WAIT_MS)
+  for _, place in ipairs { "handle_cast", "terminate" } do
+    it(("from %s on its own worker, if each message takes a whole time slice"):format(place), function()
+      local SENDERS, EACH, count, file = 3, 25, 0, ("x"):rep(2 ^ 22)
+      local computer = {
+        init = function() return {} end,
+        handle_call = function() return count end,
+        handle_cast = function()
+          local began = os.clock()
+          repeat until is_simulated or os.clock() - began > 0.012
+          count = count + 1
+        end,
+      }
+      local pid = dozor.spawn(computer, {}, { mailbox_limit = { bytes = 130 * 2 ^ 20 } })
+      local function send_from(callback) return callback == place and flood(pid, EACH, file) end
+      local sender = {
+        init = function() return {} end,
+        handle_cast = function()
+          send_from "handle_cast"
+          dozor.exit "normal"
+        end,
+        terminate = function() send_from "terminate" end,
+      }
+
+      for _ = 1, SENDERS do dozor.cast(dozor.spawn(sender, {}, { monitor = true }), "go") end
+      for _ = 1, SENDERS do equal(dozor.receive(WAIT_MS).reason, "normal") end
+      equal(finish(pid), SENDERS * EACH)
+    end, WAIT_MS)
+  end
 
   it("after one slow message", function()
     local pid = consumer { wait_ms = is_simulated and 3000 or 700, waits = 1 }

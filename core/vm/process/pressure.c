@@ -112,13 +112,12 @@ static struct busy examine_for(const struct vm *vm, const struct co *co, const s
 {
     struct busy busy = examine(vm, pause);
 
-    /* A start that timed out would be repeated, and would send everything again. */
-    bool spares_start = co->phase == PHASE_INIT && !busy.is_nearly_full;
+    /* A start that timed out would be repeated, and would send everything again. A stop would miss its last save. */
+    bool is_in_a_hurry = co->phase == PHASE_INIT || pressure_has_deadline(co->proc);
     /* A supervisor may be waiting for this start or this stop before it starts the name's next owner. */
     bool is_vacancy = pause->kind == PAUSE_LOCAL && pid_is_none(busy.receiver);
-    bool delays_successor = is_vacancy && (co->phase == PHASE_INIT || pressure_has_deadline(co->proc));
 
-    if (spares_start || delays_successor || waits_for_sender(vm, busy, co))
+    if ((is_in_a_hurry && (!busy.is_nearly_full || is_vacancy)) || waits_for_sender(vm, busy, co))
         busy.length = 0;
     return busy;
 }
@@ -167,8 +166,6 @@ static bool begin(struct vm *vm, struct pause pause)
 
 bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest *name, uint32_t name_id)
 {
-    if (pressure_has_deadline(vm->running->proc))
-        return false;
     if (!name && pid_eq(to, vm->router) && begin(vm, (struct pause){.kind = PAUSE_ROUTER}))
         return true;
     return begin(vm, pause_for(vm, to, name, name_id));
@@ -192,9 +189,8 @@ int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver)
                      atomic_load_explicit(&receiver->gen, memory_order_relaxed)};
 
     /* A yield is not enough for a busy receiver, even on this worker, because it may take only one message in its
-     * time slice. Only a sender with a deadline makes do with that. */
-    bool may_pause = lua_isyieldable(L) && !(is_here(vm, receiver) && pressure_has_deadline(co->proc));
-    if (may_pause && begin(vm, (struct pause){.kind = PAUSE_LOCAL, .to = to}))
+     * time slice. */
+    if (lua_isyieldable(L) && begin(vm, (struct pause){.kind = PAUSE_LOCAL, .to = to}))
         return wait_park(L);
 
     /* Most handlers end soon after their one message, and giving way then needs no coroutine of their own. */

@@ -46,9 +46,6 @@ struct co *wait_begin(struct vm *vm, enum wait_kind kind, uint64_t ref, struct p
 {
     if (process_must_heed_stop(vm->current))
         process_heed_stop(vm->thread, vm->current);
-
-    /* A pause is left over if it began in a coroutine whose resumer could not yield. It must not prolong this wait. */
-    vm->running->pause.kind = PAUSE_NONE;
     return begin(vm, kind, ref, target, timeout_ns);
 }
 

@@ -157,6 +157,19 @@ test("such a receiver also loses nothing if a message exceeds the last 16th of i
   test.equal(count_of(receiver), 14)
 end)
 
+test("the casts of terminate wait for a receiver on any node", function()
+  for _, node in ipairs { dozor.node(), test.start_node() } do
+    local receiver = dozor.spawn("consumer", { { wait_ms = 100 } }, { node = node })
+    local sender = dozor.spawn {
+      init = function() return {} end,
+      handle_cast = function() dozor.exit "normal" end,
+      terminate = function() flood(receiver, 120, FILE:rep(4)) end,
+    }
+    dozor.cast(sender, "exit")
+    test.eventually(function() return count_of(receiver) == 120 end)
+  end
+end)
+
 for _, shape in ipairs { "two nodes", "twenty local processes" } do
   test(("a cycle of nearly full mailboxes over %s keeps moving"):format(shape), function()
     local size, count, ring = shape == "two nodes" and 2 or 20, 1700, {}

@@ -13,6 +13,7 @@
 #include "vm/codec/encode.h"
 #include "vm/codec/pid_string.h"
 #include "vm/eval.h"
+#include "vm/hooks/weigh.h"
 #include "vm/state/stack.h"
 #include "vm/state/state.h"
 #include "vm/codec/table_copy.h"
@@ -100,6 +101,16 @@ static int live_bytes(lua_State *L)
 {
     lua_pushnumber(L, (lua_Number)G(L)->gc.estimate);
     return G(L)->gc.state == GCSpause;
+}
+
+/* is_unmarked(object) -> whether the end of a survey finds the object, and removes its mark */
+static int is_unmarked(lua_State *L)
+{
+    GCobj *o = gcV(L->base);
+    o->gch.marked |= LJ_GC_SFIXED;
+    weighing_fini(&(struct weighing){.surveyed = vm_state(L), .unqueued_bytes = 1});
+    lua_pushboolean(L, !(o->gch.marked & LJ_GC_SFIXED));
+    return 1;
 }
 
 /* is_stopped() -> true if the collector's threshold has the value that memory.c expects after a stop */
@@ -298,6 +309,7 @@ static int run_script(lua_State *L)
                                       {"constructors_collect", constructors_collect},
                                       {"live_bytes", live_bytes},
                                       {"is_stopped", is_stopped},
+                                      {"is_unmarked", is_unmarked},
                                       {"is_listed", is_listed},
                                       {"is_owner", is_owner},
                                       {"as_process", as_process},

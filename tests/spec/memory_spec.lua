@@ -1,6 +1,5 @@
 --- The memory limits of a worker. Run with --worker-memory-mb 64 (the hard limit is then 128) and two workers. The tests themselves
 --- run on the script's worker.
---- Covers: core/vm/hooks/weigh.c
 
 local dozor = require "dozor"
 

@@ -18,11 +18,13 @@ void large_blocks_read_environment(void)
                        getenv("MALLOC_TRIM_THRESHOLD_") || has_tunable("malloc.trim_threshold=");
 }
 
-void large_blocks_keep(void)
+void large_blocks_keep(uint64_t share_bytes)
 {
     if (is_tuned_by_user)
         return;
 
-    mallopt(M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES);
-    mallopt(M_TRIM_THRESHOLD, LARGE_BLOCK_BYTES);
+    bool is_small = share_bytes > 0 && share_bytes / 16 < LARGE_BLOCK_BYTES;
+    int bytes = is_small ? (int)(share_bytes / 16) : LARGE_BLOCK_BYTES;
+    mallopt(M_MMAP_THRESHOLD, bytes);
+    mallopt(M_TRIM_THRESHOLD, bytes);
 }

@@ -5,13 +5,18 @@
 #ifndef CLI_LARGE_BLOCKS_H
 #define CLI_LARGE_BLOCKS_H
 
+#include <stdint.h>
+
 #define LARGE_BLOCK_BYTES (32 << 20) /* the most that glibc accepts as M_MMAP_THRESHOLD */
 
 /* Makes large_blocks_keep do nothing if the environment sets one of malloc's thresholds. Call it before any
  * thread can change the environment. */
 void large_blocks_read_environment(void);
 
-/* If the start is to be fast, call it after the host has started. The host's large tables then come from fresh
+/* Each thread keeps up to one such block at the end of its arena, where malloc_trim cannot free it. So the blocks
+ * are at most a 16th of `share_bytes`, which is a worker's share of the node's memory, or 0 if that is unknown.
+ *
+ * If the start is to be fast, call it after the host has started. The host's large tables then come from fresh
  * mappings, which calloc need not clear, and whose unused pages take no memory.
  *
  * glibc's manual marks mallopt as unsafe among threads, because it may initialize malloc, and because malloc reads
@@ -19,6 +24,6 @@ void large_blocks_read_environment(void);
  * these two settings is one word, which `free` itself changes without a lock, in any thread, whenever it adjusts
  * the thresholds. They only choose where a block comes from, and when free memory is returned, so a stale value
  * costs nothing but time. */
-void large_blocks_keep(void);
+void large_blocks_keep(uint64_t share_bytes);
 
 #endif

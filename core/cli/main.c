@@ -37,7 +37,7 @@ static int run_lua(int argc, char **argv)
     struct buf message;
     buf_init(&message);
 
-    large_blocks_keep();
+    large_blocks_keep(0);
 
     /* The host of a standalone shell must not take the id, the ports or the store of a real node. */
     cli_unset_variables(&cli_run, NULL);
@@ -94,7 +94,7 @@ static int run_command(const struct cli_command *command, int argc, char **argv)
     if (command == &cli_run || command == &cli_up)
         return command->main(argc, argv);
 
-    large_blocks_keep();
+    large_blocks_keep(0);
     if (worker_create_thread(&thread, invoke, &call))
         return command->main(argc, argv);
     uv_thread_join(&thread);

@@ -465,7 +465,7 @@ static int run_host(struct run *run, const char *script, int argc, char **argv)
     if (code)
         dz_host_shutdown(run->host, code);
 
-    large_blocks_keep();
+    large_blocks_keep(run->host->core.vm_shared.memory_share);
     run_loop_until(run, &run->is_finished);
 
     notify_close(&run->notify);

@@ -193,7 +193,7 @@ const struct field host_fields[HOST_FIELDS] = {
     {"max_turn_ms", FIELD_COUNT, .at = HOST(max_turn_ms), .least = 0, .most = 24 * HOUR_MS, .value = "N",
      .help = "end a turn after N ms; 0: never (default 10000, or 3000 of CPU time on a shared worker)"},
     {"worker_memory_mb", FIELD_COUNT, .at = HOST(worker_memory_mb), .least = 0, .most = 1u << 20,
-     .value = "N", .help = "soft limit on each worker's Lua memory (default: none)"},
+     .value = "N", .help = "soft limit on each worker's Lua memory (default: what is free)"},
     {"spin_us", FIELD_COUNT, .at = HOST(spin_us), .least = 0, .most = 1000000, .value = "N",
      .help = "how long an idle thread spins; default 20 (experimental)"},
     {"shutdown_timeout_ms", FIELD_COUNT, .at = HOST(shutdown_timeout_ms), .least = 1, .most = 24 * HOUR_MS,

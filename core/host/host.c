@@ -18,7 +18,6 @@
 #include "cluster/busy.h"
 #include "proc/send.h"
 #include "proc/tracer.h"
-#include "sched/cgroups.h"
 #include "serve/connection.h"
 #include "serve/listener.h"
 #include "term/build.h"
@@ -606,7 +605,8 @@ static int init_services(struct host *host)
     vm->sched = &host->sched;
     vm->expect_nodes = host->settings.expect_nodes;
     vm->memory_mb = host->settings.worker_memory_mb;
-    vm->memory_share = cgroups_usable_memory(CGROUPS_LIST, CGROUPS_ROOT) / host->sched.options.workers;
+    if (host->sched.headroom.is_open)
+        vm->memory_share = headroom_read(&host->sched.headroom).limit / host->sched.options.workers;
     host->rt.backlogs.limit = (uint64_t)host->settings.worker_memory_mb << 20;
 
     vm->store = *host->settings.store ? host->settings.store : NULL;

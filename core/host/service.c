@@ -347,6 +347,21 @@ static void build_worker_stats(struct service_parts *host, struct build *b)
     }
 }
 
+static void build_memory_stats(struct headroom *h, struct build *b)
+{
+    if (!h->is_open)
+        return;
+
+    struct headroom_reading node = headroom_read(h);
+    build_key(b, "memory");
+    build_map(b, 5);
+    build_kint(b, "used_bytes", (int64_t)node.used);
+    build_kint(b, "limit_bytes", (int64_t)node.limit);
+    build_kint(b, "refusals", (int64_t)atomic_load_explicit(&h->refusals, memory_order_relaxed));
+    build_kbool(b, "is_short", headroom_is_short(node));
+    build_kbool(b, "has_refused", headroom_has_refused(h));
+}
+
 static int stats(struct service_parts *host, struct service_request *q)
 {
     struct rt *rt = q->t->rt;
@@ -368,6 +383,7 @@ static int stats(struct service_parts *host, struct service_request *q)
     build_kint(b, "memory_bytes", (int64_t)rss);
     build_kint(b, "max_fds", (int64_t)files.rlim_cur);
 
+    build_memory_stats(&host->sched->headroom, b);
     build_worker_stats(host, b);
     build_cluster_stats(host, b);
     build_key(b, "servers");

@@ -1,9 +1,7 @@
 #include "sched/cgroups.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <uv.h>
 
 bool cgroups_read_line(const char *dir, const char *name, char *line, size_t size)
 {
@@ -69,27 +67,4 @@ void cgroups_visit(const char *list, const char *root, const char *controller,
 
     if (f)
         fclose(f);
-}
-
-/* Lowers `ctx`, a number of bytes, to the memory limit of one group. */
-static void apply_memory_limit(void *ctx, const char *dir)
-{
-    uint64_t *least = ctx;
-    char line[64], *end;
-    if (!cgroups_read_line(dir, "memory.max", line, sizeof line) &&
-        !cgroups_read_line(dir, "memory.limit_in_bytes", line, sizeof line))
-        return;
-
-    uint64_t bytes = strtoull(line, &end, 10);
-    bool is_number = end != line; /* "max" means no limit */
-    if (is_number && bytes < *least)
-        *least = bytes;
-}
-
-uint64_t cgroups_usable_memory(const char *list, const char *root)
-{
-    uint64_t machine = uv_get_total_memory(); /* 0 if it is unknown */
-    uint64_t least = machine ? machine : UINT64_MAX;
-    cgroups_visit(list, root, "memory", apply_memory_limit, &least);
-    return least;
 }

@@ -1,11 +1,9 @@
-/* cgroups.h - finds the control groups that limit this program, and the memory that they allow.
- * Threads: any.
- * Fails:   a file that cannot be read counts as no limit. */
+/* cgroups.h - finds the control groups that limit this program.
+ * Threads: any. */
 #ifndef SCHED_CGROUPS_H
 #define SCHED_CGROUPS_H
 
 #include <stddef.h>
-#include <stdint.h>
 
 #define CGROUPS_LIST       "/proc/self/cgroup"
 #define CGROUPS_ROOT       "/sys/fs/cgroup"
@@ -17,8 +15,5 @@ void cgroups_visit(const char *list, const char *root, const char *controller,
                    void (*visit)(void *ctx, const char *dir), void *ctx);
 /* Reads the first line of a group's file. */
 bool cgroups_read_line(const char *dir, const char *name, char *line, size_t size);
-/* Returns the machine's memory in bytes, or the lowest limit of the groups if that is less. Swap does not
- * count. */
-uint64_t cgroups_usable_memory(const char *list, const char *root);
 
 #endif

@@ -260,6 +260,9 @@ int sched_init(struct sched *s, struct rt *rt, const struct sched_options *optio
         }
     }
 
+    if (s->options.threads)
+        headroom_open(&s->headroom);
+
     rt->ports.sched = s;
     rt->ports.post = post;
     rt->ports.end_burst = end_burst;
@@ -275,6 +278,7 @@ void sched_fini(struct sched *s)
 {
     ASSERT(s->stopped || !s->started);
     delete_all(s);
+    headroom_close(&s->headroom);
 }
 
 /* --- starting and stopping --- */

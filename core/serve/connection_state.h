@@ -96,7 +96,9 @@ struct connection {
     enum stream_ending ending;
     enum drain drain;
     bool reading;
-    bool is_paused; /* see must_pause */
+    bool is_paused;        /* see must_pause */
+    bool saves_memory;     /* serve_must_save_memory was true when input was last parsed */
+    bool has_small_socket; /* see limit_socket (output.c) */
     bool handler_has_started;
     bool received_eof;  /* the client has closed its side */
     bool ping_sent;     /* a ping has been sent since the client's last message */
@@ -108,6 +110,11 @@ struct connection {
 static inline struct thread *thread_of(const struct connection *c)
 {
     return &((struct worker *)c->tcp.loop->data)->thread;
+}
+
+static inline struct headroom *headroom_of(const struct connection *c)
+{
+    return &worker_of_thread(thread_of(c))->sched->headroom;
 }
 
 static inline bool is_draining(const struct connection *c)

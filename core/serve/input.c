@@ -61,6 +61,12 @@ static bool may_call(const struct connection *c)
     return c->phase == PHASE_OPEN && c->call_count - c->reply_count < c->options->max_pending;
 }
 
+/* A server that is short of memory handles one request of each connection at a time. */
+static bool holds_back(const struct connection *c)
+{
+    return c->saves_memory && has_pending_calls(c);
+}
+
 /* Returns a set of enum http_handler. A router decodes a JSON body only after it has found a route, so other
  * requests cost it nothing. */
 static uint8_t describe_handler(const struct connection *c)
@@ -86,12 +92,13 @@ static size_t parse_messages(struct connection *c, const uint8_t *data, size_t l
     if (c->replacement != REPLACEMENT_NONE)
         return 0;
 
+    c->saves_memory = serve_must_save_memory(c->options, headroom_of(c));
     uint64_t calls_before = c->call_count;
     struct buf room;
     buf_init(&room);
     if (c->options->framing == FRAMING_HTTP && !(c->stream.handler & HTTP_DECODES_JSON))
         c->stream.handler = describe_handler(c);
-    while (at < len && used > 0 && may_call(c) && !has_upload(c)) {
+    while (at < len && used > 0 && may_call(c) && !holds_back(c) && !has_upload(c)) {
         used = parse_message(c, data + at, len - at, &room);
         at += used;
     }
@@ -145,12 +152,10 @@ uint64_t input_set_share(struct connection *c, size_t bytes)
 }
 
 /* Replies to the incomplete message with an error, and accepts no more requests. */
-static void refuse_input(struct connection *c)
+static void refuse_input(struct connection *c, const char *why)
 {
     struct parsed parsed = {.flags = PARSED_LAST, .err = ERR_OVERLOADED, .why = "the server is overloaded"};
-    connection_log_limit(
-        c, TOPIC_INPUT_TOTAL,
-        "the incomplete and unanswered messages of all connections exceed max_input_total_bytes");
+    connection_log_limit(c, TOPIC_INPUT_TOTAL, why);
     if (!has_upload(c)) /* an upload's handler gets the error, and responds */
         pipeline_call(c, NULL, &parsed);
     enter_phase(c, PHASE_REPLYING);
@@ -163,12 +168,15 @@ void input_count(struct connection *c)
     if (bytes + unanswered == 0 && c->input == 0)
         return;
 
-    bool grows = bytes > c->buffered && bytes > SMALL_INPUT;
+    bool grows = c->phase == PHASE_OPEN && bytes > c->buffered;
     c->buffered = bytes;
     uint64_t all = input_set_share(c, bytes + unanswered);
 
-    if (c->phase == PHASE_OPEN && grows && all + bytes > c->options->max_input_total_bytes)
-        refuse_input(c);
+    if (grows && bytes > SMALL_INPUT && all + bytes > c->options->max_input_total_bytes)
+        refuse_input(
+            c, "the incomplete and unanswered messages of all connections exceed max_input_total_bytes");
+    else if (grows && bytes > SHORT_READ_BYTES && serve_lacks_memory(c->options, headroom_of(c), bytes))
+        refuse_input(c, "the node is short of memory for incomplete messages");
 
     /* A connection that accepts no more requests has no use for its buffered input. */
     if (c->phase == PHASE_OPEN)
@@ -288,7 +296,8 @@ static void get_buffer(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
         out->base = buf_reserve(&c->in, 1) ? NULL : (char *)c->in.data + c->in.len;
         len = c->in.cap - c->in.len < len ? c->in.cap - c->in.len : len;
     } else {
-        out->base = must_wait ? NULL : mem_alloc(READ_BYTES);
+        len = serve_must_save_memory(c->options, headroom_of(c)) ? SHORT_READ_BYTES : len;
+        out->base = must_wait ? NULL : mem_alloc(len);
     }
     out->len = out->base ? len : 0;
 }
@@ -345,6 +354,8 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 static bool must_pause(const struct connection *c)
 {
     const struct serve_options *o = c->options;
+    if (holds_back(c) && c->in.len > 0)
+        return true;
     return c->unanswered.bytes > SMALL_INPUT && (c->buffered > 0 || c->unanswered.older.len > 0) &&
            atomic_load_explicit(&o->input, memory_order_relaxed) > o->max_input_total_bytes / 2;
 }

@@ -22,7 +22,7 @@
 
 #define BACKLOG        4096
 #define ACCEPT_AT_ONCE 256u /* maximum number of connections accepted before other work runs */
-#define PAUSE_MS       100u /* how long to stop accepting when descriptors run out */
+#define PAUSE_MS       100u /* how long to stop accepting when descriptors or memory run out */
 #define SPARE_FILES    64u  /* descriptors reserved for commands, the store and other nodes */
 #define HANDSHAKE_MS   2u   /* time for TCP handshakes in progress to finish before the socket closes */
 #define STOP_MS        5000u
@@ -167,6 +167,7 @@ static bool has_descriptors(const struct listener *l)
 /* Connections beyond the limit wait in the kernel's backlog. */
 static void accept_some(struct listener *l, unsigned most)
 {
+    struct headroom *node = &worker_of_thread(thread_of(l))->sched->headroom;
     for (unsigned i = 0; i < most; i++) {
         struct sockaddr_storage peer = {0};
         socklen_t len = sizeof peer;
@@ -178,6 +179,11 @@ static void accept_some(struct listener *l, unsigned most)
         }
         if (l->is_scarce && !has_descriptors(l)) {
             wait_for_resources(l, EMFILE);
+            return;
+        }
+        if (!l->draining && serve_must_not_accept(l->options, node)) {
+            headroom_count_refusal(node);
+            wait_for_resources(l, ENOMEM);
             return;
         }
 

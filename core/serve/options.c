@@ -140,3 +140,35 @@ void serve_options_unref(struct serve_options *o)
     chunk_table_fini(&o->chunks);
     mem_free(o);
 }
+
+/* Includes the kernel's buffers, which take whole responses of a few MB from a client that does not read.
+ * relaxed: the sums publish no other data. */
+static uint64_t buffered_bytes(const struct serve_options *o, struct headroom *node)
+{
+    return atomic_load_explicit(&node->socket_bytes, memory_order_relaxed) +
+           atomic_load_explicit(&o->input, memory_order_relaxed) +
+           atomic_load_explicit(&o->unsent, memory_order_relaxed) +
+           atomic_load_explicit(&o->chunks.memory, memory_order_relaxed);
+}
+
+static uint64_t connection_bytes(const struct serve_options *o)
+{
+    return (uint64_t)atomic_load_explicit(&o->refs, memory_order_relaxed) * CONNECTION_BYTES;
+}
+
+/* The buffers do not count, or a few stalled clients would lock out all others. The host's own listeners go on,
+ * so that an overloaded node can be observed. */
+bool serve_must_not_accept(const struct serve_options *o, struct headroom *node)
+{
+    return !o->internal && headroom_is_tight(node, connection_bytes(o));
+}
+
+bool serve_must_save_memory(const struct serve_options *o, struct headroom *node)
+{
+    return headroom_is_tight(node, connection_bytes(o) + buffered_bytes(o, node));
+}
+
+bool serve_lacks_memory(const struct serve_options *o, struct headroom *node, uint64_t bytes)
+{
+    return headroom_refuses(node, bytes, buffered_bytes(o, node));
+}

@@ -8,6 +8,7 @@
 
 #include <stdatomic.h>
 #include "proc/spawn.h"
+#include "sched/headroom.h"
 #include "serve/chunk.h"
 #include "serve/tls_server.h"
 
@@ -44,7 +45,7 @@ enum serve_topic {
 };
 
 struct serve_options {
-    _Atomic uint32_t refs;
+    _Atomic uint32_t refs;                  /* one for the listener, and one for each connection */
     _Atomic uint64_t unsent;                /* memory of all send queues, excluding `chunks` */
     _Atomic uint64_t input;                 /* bytes of incomplete and unanswered messages */
     _Atomic uint32_t logged_s[TOPIC_COUNT]; /* time of the last log line (monotonic); 0: never */
@@ -83,5 +84,12 @@ struct serve_options {
 int serve_options_new(struct serve_options **out, const uint8_t *args, size_t len);
 struct serve_options *serve_options_ref(struct serve_options *o);
 void serve_options_unref(struct serve_options *o); /* accepts NULL */
+
+/* True while the server must accept no connections, because they could take the node's last memory. */
+bool serve_must_not_accept(const struct serve_options *o, struct headroom *node);
+/* True while its connections must not read ahead, because they or their buffers could take that memory. */
+bool serve_must_save_memory(const struct serve_options *o, struct headroom *node);
+/* True if the node cannot spare these bytes of one connection's input or output. Counts a refusal. */
+bool serve_lacks_memory(const struct serve_options *o, struct headroom *node, uint64_t bytes);
 
 #endif

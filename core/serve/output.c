@@ -1,6 +1,7 @@
 #include "serve/output.h"
 
 #include <sys/sendfile.h>
+#include <sys/socket.h>
 #include <unistd.h>
 #include "base/alloc.h"
 #include "base/err.h"
@@ -52,6 +53,26 @@ static void on_sent(uv_write_t *request, int status)
     wake(c);
 }
 
+static void set_socket_option(struct connection *c, int name, const void *value, socklen_t len)
+{
+    int fd;
+    if (uv_fileno((uv_handle_t *)&c->tcp, &fd) == 0)
+        (void)setsockopt(fd, SOL_SOCKET, name, value, len);
+}
+
+/* Call before writing `len` bytes. The kernel's buffers count towards a container's memory, so while that is scarce,
+ * output waits in the queue instead, where exceeded_total sees it. */
+static void limit_socket(struct connection *c, size_t len)
+{
+    if (len >= READ_BYTES && headroom_of(c)->is_open) /* no worker reads it unless a heap grows */
+        (void)headroom_read(headroom_of(c));
+    if (c->has_small_socket || !serve_must_save_memory(c->options, headroom_of(c)))
+        return;
+
+    c->has_small_socket = true;
+    set_socket_option(c, SO_SNDBUF, &(int){SMALL_SOCKET_BYTES}, sizeof(int));
+}
+
 /* Writes as much as the socket accepts without waiting, and returns the number of bytes. */
 static size_t send_now(struct connection *c, const uv_buf_t *buffers, size_t count)
 {
@@ -60,6 +81,7 @@ static size_t send_now(struct connection *c, const uv_buf_t *buffers, size_t cou
     if (c->tls && c->phase == PHASE_CUT)
         return 0;
 
+    limit_socket(c, count > 0 ? buffers[count - 1].len : 0); /* a long body comes last */
     ssize_t sent = c->tls ? tls_socket_try_write(c->tls, buffers, count)
                           : uv_try_write((uv_stream_t *)&c->tcp, buffers, (unsigned)count);
     if (sent < 0 && sent != UV_EAGAIN)
@@ -112,6 +134,7 @@ static void send_file_now(struct connection *c, const struct sendq_file *file)
 
     int fd = file->fd;
     size_t wanted = file_bytes(file, FILE_TURN_BYTES - PLAIN_PIECE_BYTES);
+    limit_socket(c, wanted);
     struct section *section = leave_section(c);
     ssize_t sent = sendfile(socket, fd, &at, wanted);
     (void)section_enter(section);
@@ -194,6 +217,16 @@ void output_drop_waiting(struct connection *c)
     sendq_drop_waiting(&c->sendq);
 }
 
+/* Returns why the server cannot keep this connection's queue, or NULL. */
+static const char *exceeded_total(const struct connection *c)
+{
+    if (sendq_exceeds_share(&c->sendq))
+        return "the unsent output of all connections exceeds max_unsent_total_bytes";
+    if (!sendq_is_empty(&c->sendq) && serve_lacks_memory(c->options, headroom_of(c), c->sendq.memory))
+        return "the node is short of memory for unsent output";
+    return NULL;
+}
+
 /* Starts to write the queue, unless a write is in progress. The server's total is checked only if the queue
  * has grown, and only for the output that the socket does not accept now. */
 static void send_waiting(struct connection *c, bool has_grown)
@@ -203,9 +236,11 @@ static void send_waiting(struct connection *c, bool has_grown)
         has_grown |= continue_file(c);
     }
 
-    if (has_grown && c->phase != PHASE_CUT && sendq_exceeds_share(&c->sendq)) {
-        connection_log_limit(c, TOPIC_UNSENT_TOTAL,
-                             "the unsent output of all connections exceeds max_unsent_total_bytes");
+    const char *why = has_grown && c->phase != PHASE_CUT ? exceeded_total(c) : NULL;
+    if (why) {
+        connection_log_limit(c, TOPIC_UNSENT_TOTAL, why);
+        if (c->has_small_socket) /* a reset also frees what the kernel holds */
+            set_socket_option(c, SO_LINGER, &(struct linger){.l_onoff = 1}, sizeof(struct linger));
         enter_phase(c, PHASE_CUT);
     }
 

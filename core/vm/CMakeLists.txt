@@ -15,7 +15,7 @@ dz_layer(vm
     state/behavior.c state/error.c state/named_dest.c state/pack.c state/pages.c state/restrictions.c state/snapshot.c
     state/traceback.c
     codec/decode.c codec/encode.c codec/function.c codec/ident.c codec/image.c codec/pid_string.c codec/table_copy.c
-    hooks/activity.c hooks/coverage.c hooks/crashes.c hooks/frames.c hooks/interrupt.c hooks/memory.c hooks/profile.c
+    hooks/activity.c hooks/budget.c hooks/coverage.c hooks/crashes.c hooks/frames.c hooks/interrupt.c hooks/memory.c hooks/profile.c
     hooks/report.c hooks/weigh.c
     process/coroutine.c process/exit.c process/handlers.c process/lib_address.c process/lib_timer.c process/lib_trace.c
     process/lib_wait.c process/pressure.c

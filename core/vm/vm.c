@@ -79,25 +79,35 @@ static uint64_t collect_when_idle(struct vm *vm, uint64_t idle_since_ns)
     return TIME_FOREVER;
 }
 
-/* While the heap is near its limit, collects garbage from time to time, one step in each call, to learn how much
- * of it is live. Returns the time at which the next call is due. */
+static bool is_near_limit(const struct vm *vm)
+{
+    const struct memory *h = &vm->memory;
+    if (h->worker)
+        return budget_may_hold_garbage(h);
+
+    size_t near = h->soft / 100 * NEAR_LIMIT_PERCENT;
+    return h->used > near || atomic_load_explicit(&vm->thread->lua_live_bytes, memory_order_relaxed) > near;
+}
+
+/* While the heap or its node is near the limit, collects garbage from time to time, one step in each call, to learn
+ * how much of it is live. Returns the time at which the next call is due. */
 static uint64_t measure_live_heap(struct vm *vm)
 {
     struct memory *h = &vm->memory;
     if (h->cycles_left == 0) {
-        size_t near = h->soft / 100 * NEAR_LIMIT_PERCENT;
-        if (h->used <= near &&
-            atomic_load_explicit(&vm->thread->lua_live_bytes, memory_order_relaxed) <= near)
+        bool is_urgent = budget_is_needed_back(h);
+        if (!is_urgent && !is_near_limit(vm))
             return TIME_FOREVER;
-        if (vm->thread->now_ns < h->measure_ns)
+        if (!is_urgent && vm->thread->now_ns < h->measure_ns)
             return h->measure_ns;
 
+        h->measured_bytes = h->used;
         /* A cycle that has already begun may have marked objects that are garbage by now. */
         h->cycles_left = G(vm->L)->gc.state == GCSpause ? 1 : 2;
     }
 
     if (release_collect_step(vm) && vm->idle_finished && --h->cycles_left == 0) {
-        memory_publish_live(vm);
+        memory_note_collection(vm, h->measured_bytes);
         h->measure_ns = vm->thread->now_ns + (uint64_t)h->used * PAUSE_NS_PER_BYTE;
     }
     return 0;
@@ -105,7 +115,10 @@ static uint64_t measure_live_heap(struct vm *vm)
 
 uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
 {
+    budget_release_claim(&vm->memory);
     uint64_t due_ns = measure_live_heap(vm);
+    if (vm->memory.cycles_left == 0) /* otherwise the turn's large blocks are about to be freed */
+        budget_end_turn(&vm->memory);
     return due_ns != TIME_FOREVER ? due_ns : collect_when_idle(vm, idle_since_ns);
 }
 
@@ -422,6 +435,21 @@ static void init_fields(struct vm *vm, struct thread *t, struct vm_shared *share
     slab_init(&vm->procs, sizeof(struct proc), &vm->blank);
 }
 
+static void limit_memory(struct vm *vm)
+{
+    struct worker *w = worker_of_thread(vm->thread);
+    struct memory *h = &vm->memory;
+    if (!w->is_protected)
+        memory_set_limit(h, vm->shared->memory_mb);
+    memory_set_share(vm, vm->shared->memory_share);
+
+    if (!w->is_protected && h->soft == SIZE_MAX && w->sched->headroom.is_open)
+        budget_follow_node(h, w);
+
+    /* Free blocks count as the node's memory, although they belong to no heap. */
+    pack_set_limit(&vm->pack, h->worker ? h->share / 4 : h->soft);
+}
+
 struct vm *vm_new(struct thread *t, struct vm_shared *shared)
 {
     struct vm *vm = mem_zalloc(1, sizeof *vm);
@@ -452,11 +480,8 @@ struct vm *vm_new(struct thread *t, struct vm_shared *shared)
     }
 
     vm->idle_memory = vm->memory.used;
-    if (!shared->simulation && !worker_of_thread(t)->is_protected)
-        memory_set_limit(&vm->memory, shared->memory_mb);
     if (!shared->simulation) /* a simulation must not depend on the machine */
-        memory_set_share(vm, shared->memory_share);
-    pack_set_limit(&vm->pack, vm->memory.soft);
+        limit_memory(vm);
     atomic_store_explicit(&t->lua_bytes, vm->memory.used, memory_order_relaxed);
     atomic_store_explicit(&t->lua_live_bytes, 0, memory_order_relaxed);
 
@@ -516,6 +541,7 @@ void vm_free(struct vm *vm)
     handlers_free_all(vm);
     function_free_all(vm);
 
+    budget_end_turn(&vm->memory);
     vm->closing = true;
     lua_close(vm->L);
 

@@ -10,6 +10,7 @@ local uv = dozor.uv
 local M = {}
 
 local HERE = uv.fs_realpath(arg[0]):match "^(.*)/"
+M.IN_CONTAINER = HERE .. "/../support/in_container.sh"
 local NUMBERS = { a = 1, b = 2, c = 3 } -- a row with "c" cannot use PORT
 local PROMPT_MS = 450 -- below every timeout of a request to the store or to a peer
 
@@ -68,7 +69,7 @@ local function add_programs(w)
   end
 end
 
-local function add_nodes(w)
+local function add_nodes(w, row)
   local function id(name) return ("%s@127.0.0.1:%d"):format(name, w.port + NUMBERS[name]) end
 
   --- Starts the node "a", "b" or "c", after killing its predecessor. The script can use the globals of PRELUDE.
@@ -78,6 +79,10 @@ local function add_nodes(w)
     local prelude = PRELUDE:format(name, w.port + NUMBERS[name], id "a", id "b", w.url or "", w.port + 3)
     w.write(name .. ".lua", prelude .. script .. '\nio.stderr:write "the script has run\\n" dozor.set_ready(true) dozor.sleep "infinity"')
     local words = { "DOZOR_WORKERS=1", "DOZOR_SPIN_US=0", "DOZOR_STORE=" .. (w.url or "memory"), uv.exepath(), "run", ... }
+    if row.container_mb then
+      table.insert(words, 4, M.IN_CONTAINER)
+      table.insert(words, 5, tostring(row.container_mb))
+    end
     if name == "a" then util.append(words, { "--dashboard", "127.0.0.1:" .. w.port }) end
     if name ~= "a" then table.insert(words, 1, "XDG_RUNTIME_DIR=" .. w.directory .. "/" .. name) end -- as on another machine
     w[name] = w.spawn(unpack(util.append(words, { "--behaviors", HERE .. "/behaviors", name .. ".lua" })))
@@ -155,7 +160,7 @@ end
 function M.play(row)
   local w = { directory = assert(uv.fs_mkdtemp "/tmp/dozor-health-XXXXXX"), programs = {}, await = await }
   add_programs(w)
-  add_nodes(w)
+  add_nodes(w, row)
   function w.prepare()
     w.port = tonumber(w.shell('"$1" 4', HERE .. "/../free_ports"))
     if row.needs == "postgres" then add_database(w, "row" .. w.port) end

@@ -8,6 +8,7 @@
 ---   is_at_launch       the cause comes before the simulated node has been ready
 ---   lasts_ms           the problem must still be there after this time
 ---   needs              "nodes" or "postgres" for the world of real.lua; by default that of simulated.lua
+---   container_mb       the nodes see this limit on their memory; without root, the row is skipped
 ---   cause, cure        functions of the world. The problem's command runs between them, and must succeed; the cure "command" adds nothing
 ---   ignores_command    the command would remove the problem, but the row tests another cure
 
@@ -1152,6 +1153,39 @@ row "heap_near_limit" {
       end, {}, { name = "hoarder" })]], "--worker-memory-mb", "32")
   end,
   cure = function(w) w.run("kill", "hoarder") end,
+}
+
+--- Fills the node to 88 % of its 200 MiB. If `goes_on`, the hoarder then keeps asking for more than is left.
+local function hoard(w, goes_on)
+  w.start("a", ([[join()
+    dozor.spawn(function()
+      local hoard, json = {}, "[" .. ("[1,2]"):rep(150000, ",") .. "]"
+      repeat
+        table.insert(hoard, require("ffi").new("char[1000000]"))
+        local status = assert(io.open "/proc/self/status")
+        local kb = tonumber(status:read("*a"):match "RssAnon:%%s*(%%d+)")
+        status:close()
+      until kb > 176 * 1024
+      while %s do
+        assert(select(2, pcall(dozor.json.decode, json)).code == "overloaded")
+        dozor.sleep(1000)
+      end
+      dozor.sleep "infinity"
+      return hoard
+    end, {}, { name = "hoarder" })]]):format(goes_on))
+end
+
+row "memory_short" {
+  severity = "info", ready = true, needs = "nodes", container_mb = 200,
+  shows = { "^a$", "^uses 1[78].* of its 200.* of memory$", "^dozor ps" },
+  cause = function(w) hoard(w, false) end,
+  cure = function(w) w.run("kill", "hoarder") end,
+}
+
+row "memory_short: the node refuses load" {
+  severity = "degraded",
+  shows = { "^a$", "and is refusing load$", "^dozor ps" },
+  cause = function(w) hoard(w, true) end,
 }
 
 row "server_full" {

@@ -26,7 +26,10 @@ local function check_completeness()
   end
 end
 
+local has_containers = os.execute(("'%s' 1 true 2>/dev/null"):format(real.IN_CONTAINER)) == 0
+
 local function is_selected(row)
+  if row.container_mb and not has_containers then return false end
   for _, pattern in ipairs(patterns) do
     if row.name:find(pattern) then return true end
   end

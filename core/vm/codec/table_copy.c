@@ -106,8 +106,8 @@ GCtab *table_copy_within(lua_State *L, const GCtab *t, uint32_t bytes)
 
 bool table_copy(lua_State *L, int idx)
 {
-    /* memory_admit accepts any value of up to an eighth of the worker's limit, and must judge a larger one. */
-    struct copying c = {L, COPY_BYTES, (int64_t)(vm_state(L)->memory.soft / 8)};
+    /* memory_admit accepts any value of this size (budget_modest_bytes), and may have to judge a larger one. */
+    struct copying c = {L, COPY_BYTES, (int64_t)(vm_state(L)->memory.small / 2)};
     lj_gc_check(L);
 
     GCtab *duplicate = copy(&c, tvalue_address(stack_get(L, idx)), 1);

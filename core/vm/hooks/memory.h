@@ -4,8 +4,9 @@
  * Fails:   the allocator returns NULL only when the system is out of memory. It never returns NULL because of
  *          a limit, since a failed allocation may crash compiled code.
  * Above the soft limit, the next interpreted instruction triggers a garbage collection and then memory_relieve
- * makes room. The worker is abandoned (sched/watchdog_driver.h) if what no exit can free passes the hard limit,
- * or if code that does not reach the hook uses up the slack twice. */
+ * makes room. That limit is worker_memory_mb, or follows the node's memory (budget.h). With worker_memory_mb, the
+ * worker is abandoned (sched/watchdog_driver.h) if what no exit can free passes the hard limit, or if code that
+ * does not reach the hook uses up the slack twice. */
 #ifndef VM_HOOKS_MEMORY_H
 #define VM_HOOKS_MEMORY_H
 
@@ -13,6 +14,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include "base/err.h"
+#include "vm/hooks/budget.h"
 #include "vm/hooks/weigh.h"
 #include "vm/state/state.h"
 
@@ -23,7 +25,7 @@
 
 /* Initialises `h` without limits. `arm` must make the state's thread call memory_relieve soon. */
 void memory_init(struct memory *h, void (*arm)(struct vm *vm));
-/* Sets the soft limit; 0 means no limit. */
+/* Sets a constant soft limit. 0 changes nothing. */
 void memory_set_limit(struct memory *h, uint64_t soft_mb);
 /* Sets the worker's share of the node's memory; 0 means that it is unknown. The share bounds the garbage and the
  * empty pages that a busy state keeps. Call it after memory_set_limit. */
@@ -42,8 +44,10 @@ bool memory_is_full(lua_State *L, struct vm *vm, enum intake intake);
 bool memory_refuses_client(lua_State *L, struct vm *vm, const struct msg *m);
 
 #define MEMORY_CHECKED_LEN 1024u /* a shorter term is always decoded */
-#define MEMORY_REFUSAL     "the decoded value would not fit into worker_memory_mb"
+#define MEMORY_REFUSAL     "the decoded value would not fit into worker_memory_mb or the free memory"
 
+/* Like budget_end_turn, but first collects the turn's large blocks if they are needed. */
+__attribute__((cold)) void memory_end_turn(lua_State *L, struct vm *vm);
 /* The rest of memory_admit. Not inlined, so that short messages do not pay for its stack frame. */
 __attribute__((cold, noinline)) int memory_admit_large(lua_State *L, struct vm *vm, const uint8_t *data,
                                                        size_t len);
@@ -58,6 +62,8 @@ static inline int memory_admit(lua_State *L, struct vm *vm, const uint8_t *data,
 static inline int memory_admit_message(lua_State *L, struct vm *vm, const struct msg *m)
 {
     const struct memory *h = &vm->memory;
+    if (h->claimed || h->has_large_block)
+        memory_end_turn(L, vm);
     if ((h->used > h->survey_bytes || h->is_full[INTAKE_CLIENT]) && memory_refuses_client(L, vm, m))
         return ERR_OVERLOADED;
     if (m->len < MEMORY_CHECKED_LEN || (m->kind != MSG_CALL && m->kind != MSG_CAST && m->kind != MSG_SEND))
@@ -65,10 +71,11 @@ static inline int memory_admit_message(lua_State *L, struct vm *vm, const struct
     return memory_admit_large(L, vm, m->data, m->len);
 }
 
-/* Updates thread.lua_live_bytes. Call it at the end of a garbage collection cycle. */
-void memory_publish_live(struct vm *vm);
+/* Updates thread.lua_live_bytes and the limits. Call it at the end of a cycle that has collected a heap of `before`
+ * bytes. */
+void memory_note_collection(struct vm *vm, size_t before);
 
-/* Chooses a behaviour whose processes keep an eighth of the limit: one that serves connections, or else the
+/* Chooses a behaviour whose processes keep more than memory.small: one that serves connections, or else the
  * largest. Sorts `all`, and returns the first of those processes, which follow by size; or NULL. Sets `total` to
  * their bytes. Plain processes count as one behaviour. */
 const struct memory_user *memory_choose_group(const struct memory *h, struct memory_user *all, size_t count,

@@ -163,7 +163,7 @@ struct vm_shared {
     struct crash_tally *crashes; /* has its own lock; NULL except under `dozor test` and `dozor sim` */
     struct coverage *coverage;   /* has its own lock; NULL except under `dozor test --coverage` */
     bool hostless;      /* the state only evaluates a file (eval.h): no process and no event loop ever runs */
-    uint64_t memory_mb; /* soft memory limit of each Lua state; 0: no limit */
+    uint64_t memory_mb; /* soft memory limit of each Lua state; 0: it follows the node's memory */
     /* The bytes of the machine or container, divided by the number of workers; 0: unknown. It is not a limit. */
     uint64_t memory_share;
     /* Timers of lost workers; used only by the system thread; empty when zeroed. */

@@ -930,7 +930,8 @@ end
 function M.start(request)
   local is_wake = request.only_for_work and not request.is_failover and not M.find(request)
   if is_wake and not admission.await_memory(request.name) then
-    local cause = new_refusal("overloaded", "has a worker that has reached worker_memory_mb")
+    local cause =
+      new_refusal("overloaded", "has a worker that is near worker_memory_mb or short of free memory")
     return { kind = "declined", cause = cause } -- a later scan finds the child again
   end
   return start_or_join(request)

@@ -55,6 +55,7 @@ M.ALL = {
   { code = "worker_blocked", severity = "degraded" },
   { code = "worker_lost", severity = "degraded" },
   { code = "work_stalled", severity = "degraded" },
+  { code = "memory_short", severity = "degraded", begins_as_info = true },
   { code = "process_overloaded", severity = "degraded" },
   { code = "server_full", severity = "degraded" },
   { code = "sql_blocked", severity = "degraded" },

@@ -183,6 +183,18 @@ local function check_workers(add, node, facts)
   add("worker_lost", node, cause, "dozor logs worker", lost.timestamp)
 end
 
+--- A node may be well filled and healthy for good, so only a refusal degrades it.
+local function check_memory(add, node, memory)
+  if not memory or not (memory.is_short or memory.has_refused) then return end
+
+  local cause = ("uses %s of its %s of memory"):format(
+    text.bytes(memory.used_bytes),
+    text.bytes(memory.limit_bytes)
+  )
+  if memory.has_refused then cause = cause .. ", and is refusing load" end
+  add("memory_short", node, cause, "dozor ps --by memory", nil, not memory.has_refused)
+end
+
 local function check_heap(add, node, heap)
   if not heap or heap.bytes <= FULL_HEAP * heap.limit_bytes then return end
   local form = "worker %d has %s of live Lua data, and worker_memory_mb allows %s"
@@ -313,6 +325,7 @@ function M.check(add, node, facts)
   check_id(add, node, facts.peer_beyond_loopback)
   check_workers(add, node, facts)
   check_servers(add, node, facts.servers)
+  check_memory(add, node, facts.memory)
   check_heap(add, node, facts.heap)
   for _, certificate in ipairs(certificates_of(facts)) do
     check_certificate(add, node, certificate)

@@ -203,7 +203,8 @@ local function refusal_of(state)
   if state.free[1] then return nil end
   if length >= state.kind.max_queue then return state.kind.overloaded:format(state.size, length) end
   if length > 0 and core.is_worker_full(true) then
-    return ("%d calls are queued, and the pool's worker is near worker_memory_mb"):format(length)
+    local form = "%d calls are queued, and the pool's worker is near worker_memory_mb or short of free memory"
+    return form:format(length)
   end
 end
 

@@ -328,6 +328,18 @@ local function process_families(add, recorded, host)
   add_value("process_resident_memory_bytes", "gauge", "Resident memory of the OS process.", host.memory_bytes)
 end
 
+--- A simulated node has no such figures.
+local function memory_families(add, memory)
+  if not memory then return end
+
+  local help = "Memory of the node's container, or else of its OS process, that the kernel cannot drop."
+  add("dozor_memory_used_bytes", "gauge", help, memory.used_bytes)
+  help = "Memory of the node's container or machine, including the swap that it may use."
+  add("dozor_memory_limit_bytes", "gauge", help, memory.limit_bytes)
+  help = "Times that load was refused, delayed or ended because the node was short of memory."
+  add("dozor_memory_refusals", "counter", help, memory.refusals)
+end
+
 --- Returns this node's metrics as text.
 ---@param node_id string
 ---@param plain? boolean use Prometheus' text format, in which a counter's family name ends in _total
@@ -355,6 +367,7 @@ function M.text(node_id, plain)
   add("dozor_uptime_seconds", "gauge", "Time since the host started.", host.uptime_ms / 1000)
   add("dozor_processes", "gauge", "Number of processes on this node.", host.processes)
   add("dozor_lua_memory_bytes", "gauge", "Memory used by Lua.", lua_bytes)
+  memory_families(add, host.memory)
   add("dozor_workers_lost", "counter", "Worker threads abandoned because they were stuck.", host.workers_lost)
 
   add("dozor_nodes", "gauge", "Number of cluster nodes by status, as seen from this node.", states)

@@ -54,9 +54,27 @@ static void truncated_arguments_are_parsed_safely(void **state)
     buf_fini(&args);
 }
 
+static void only_its_connections_stop_a_server_from_accepting(void **)
+{
+    struct headroom node = {
+        .is_open = true, .limit = 1000 << 20, .used = 900 << 20, .outdated_ns = UINT64_MAX};
+    struct serve_options o = {.refs = 100};
+    assert_false(serve_must_not_accept(&o, &node) || serve_must_save_memory(&o, &node));
+
+    node.socket_bytes = 100 << 20;
+    assert_true(serve_must_save_memory(&o, &node) && serve_lacks_memory(&o, &node, 1));
+    assert_false(serve_must_not_accept(&o, &node));
+
+    o.refs = 10000;
+    assert_true(serve_must_not_accept(&o, &node));
+    o.internal = true;
+    assert_false(serve_must_not_accept(&o, &node));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_its_connections_stop_a_server_from_accepting),
         cmocka_unit_test(options_are_read_and_shared),
         cmocka_unit_test(missing_or_out_of_range_options_are_rejected),
         cmocka_unit_test(truncated_arguments_are_parsed_safely),

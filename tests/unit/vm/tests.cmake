@@ -1,6 +1,6 @@
 dz_unit_test(vm/state behavior error named_dest pack pages restrictions stack)
 dz_unit_test(vm/codec decode encode function ident pid_string ready)
-dz_unit_test(vm/hooks activity crashes interrupt memory report weigh)
+dz_unit_test(vm/hooks activity budget crashes interrupt memory report weigh)
 dz_unit_test(vm/process coroutine exit handlers lib_timer lib_wait release start start_spawns turn unsent wait)
 dz_unit_test(vm/lib behavior broadcast cluster events io log message output process program sim supervisor uv)
 dz_unit_test(vm eval fault open vm)

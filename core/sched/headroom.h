@@ -1,0 +1,63 @@
+/* headroom.h - measures how near the node is to the memory at which the kernel would kill it.
+ * Owns:    up to four descriptors. They stay open, because an overloaded node may have none to spare.
+ * Threads: any, between headroom_open and headroom_close.
+ * Fails:   a file that cannot be read counts as no limit and no use.
+ *
+ * The limit is the memory of the machine or of the tightest control group, plus the swap that the node may
+ * use. Only memory that the kernel cannot drop counts as used, so cached files do not. Under a group's limit,
+ * that includes the store's agents and the supervised programs. Otherwise it is this OS process's alone,
+ * because the kernel's estimate of a machine's available memory omits caches such as that of ZFS. */
+#ifndef SCHED_HEADROOM_H
+#define SCHED_HEADROOM_H
+
+#include <stdatomic.h>
+#include <stdint.h>
+#include "sched/memory_thresholds.h"
+
+struct headroom {
+    bool is_open;
+    int status_fd, limit_fd, stat_fd, swapped_fd; /* -1: none */
+    uint64_t machine_bytes, swap_bytes;
+    /* relaxed: each of the following is an estimate or a statistic, and publishes no other data. */
+    _Atomic uint64_t limit, used, outdated_ns; /* the last reading, and the time until which it serves */
+    _Atomic uint64_t
+        socket_bytes; /* the part of `used` in the kernel's buffers; only cgroup v2 counts those */
+    _Atomic uint64_t refusals, refused_ns; /* see headroom_count_refusal */
+};
+
+struct headroom_reading {
+    uint64_t limit, used; /* in bytes */
+};
+
+/* `h` must be zeroed. While it is not open, it imposes no limit. */
+void headroom_open(struct headroom *h);
+/* Like headroom_open, for a machine with this memory and swap. `list` and `root` are those of cgroups_visit. */
+void headroom_open_sized(struct headroom *h, const char *list, const char *root, uint64_t machine_bytes,
+                         uint64_t swap_bytes);
+void headroom_close(struct headroom *h);
+
+/* Returns a recent reading, which near the limit is at most a millisecond old. `h` must be open. */
+struct headroom_reading headroom_read(struct headroom *h);
+/* Makes the next reading a new one. Call it after returning much memory to the system. */
+void headroom_forget(struct headroom *h);
+
+/* The limit without the reserve. */
+uint64_t headroom_scale(struct headroom_reading node);
+/* True above about 85 % of the limit. */
+bool headroom_is_short(struct headroom_reading node);
+/* Like headroom_is_short, for the last reading that any thread has made, however old it is. */
+bool headroom_was_short(struct headroom *h);
+
+/* True if the node is short of memory, and a server whose connections take `total` bytes could not double them.
+ * While `total` is small, this function and the next read nothing. */
+bool headroom_is_tight(struct headroom *h, uint64_t total);
+/* True if the node cannot spare `bytes` for one client of a server whose buffers, with those, have `total`.
+ * Counts a refusal. */
+bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total);
+
+/* Records that a client, a message or durable work was refused, delayed or ended for lack of the node's memory. */
+void headroom_count_refusal(struct headroom *h);
+/* True for a while after a refusal, so that `dozor status` does not miss a load that comes in waves. */
+bool headroom_has_refused(struct headroom *h);
+
+#endif

@@ -1,0 +1,231 @@
+#include "vm/hooks/budget.h"
+
+#include "base/alloc.h"
+#include "base/sizes.h"
+#include "sched/round.h"
+#include "sched/sched.h"
+
+#define POLL_MS 5u /* see budget_await_room */
+
+/* --- the thresholds --- */
+
+size_t budget_below_limit(const struct memory *h, size_t part)
+{
+    return larger(minus(h->soft, h->scale / part), h->small);
+}
+
+void budget_plan_survey(struct memory *h, size_t surveyed)
+{
+    size_t growth = larger(budget_busy_bytes(h), surveyed / SURVEY_GROWTH_PART);
+    h->surveyed = surveyed;
+    h->survey_bytes = larger(surveyed + growth, budget_below_limit(h, SHORT_PART));
+}
+
+/* The margin is for the handler's own work, and for the errors of the estimate. */
+size_t budget_message_limit(const struct memory *h)
+{
+    return minus(h->soft, larger(budget_busy_bytes(h), h->scale / RESERVE_PART));
+}
+
+/* --- claims --- */
+
+static void set_claim(struct memory *h, size_t bytes)
+{
+    if (bytes == h->claimed)
+        return;
+
+    h->claimed = bytes;
+    /* seq_cst: pairs with the load in announced_by_others, so that of two states that claim at once, one sees both. */
+    atomic_store_explicit(&h->worker->announcement.claimed_bytes, bytes, memory_order_seq_cst);
+}
+
+struct announced {
+    size_t claimed;
+    size_t expected; /* by the turns that are ahead of this state's */
+};
+
+/* A lost worker is replaced in the scheduler's list, which ends whatever it has announced. */
+static struct announced announced_by_others(const struct memory *h)
+{
+    struct sched *s = h->worker->sched;
+    struct announcement *own = &h->worker->announcement;
+    struct announced sum = {};
+    uint64_t now_ns = env_now_ns(s->rt->env);
+    /* acquire: pairs with the release in add (sched.c). */
+    uint32_t count = atomic_load_explicit(&s->count, memory_order_acquire);
+    /* relaxed: this worker has stored the value. */
+    uint64_t ticket = atomic_load_explicit(&own->ticket, memory_order_relaxed);
+
+    for (uint32_t i = THREAD_WORKER; i < count; i++) {
+        struct announcement *other = &sched_worker(s, i)->announcement;
+        if (other == own)
+            continue;
+
+        sum.claimed += atomic_load_explicit(&other->claimed_bytes, memory_order_seq_cst);
+        size_t expected = atomic_load_explicit(&other->expected_bytes, memory_order_seq_cst);
+        bool is_ahead = atomic_load_explicit(&other->ticket, memory_order_seq_cst) < ticket;
+        if (is_ahead && now_ns < atomic_load_explicit(&other->until_ns, memory_order_seq_cst))
+            sum.expected += expected;
+    }
+    return sum;
+}
+
+void budget_claim(struct memory *h, size_t bytes)
+{
+    if (!h->worker)
+        return;
+
+    bytes += bytes / 2; /* for the buffers and the growing tables that decoding needs besides */
+    set_claim(h, bytes);
+    h->claim_end = h->used + bytes;
+    budget_update(h);
+}
+
+void budget_release_claim(struct memory *h)
+{
+    set_claim(h, 0);
+}
+
+/* --- large blocks --- */
+
+static bool has_room(const struct memory *h, size_t bytes)
+{
+    struct announced others = announced_by_others(h);
+    if (others.expected == 0) /* waiting would free nothing */
+        return true;
+
+    /* The guess about another turn must not delay a block that every worker could take at once. */
+    struct sched *s = h->worker->sched;
+    size_t expected = smaller(others.expected + bytes, bytes * s->options.workers);
+    struct headroom_reading node = headroom_read(&s->headroom);
+    return node.used + others.claimed + expected <= headroom_scale(node) - node.limit / RESERVE_PART;
+}
+
+static void renew_announcement(struct worker *w)
+{
+    uint64_t until_ns = env_now_ns(w->sched->rt->env) + LARGE_TURN_MS * UINT64_C(1000000);
+    atomic_store_explicit(&w->announcement.until_ns, until_ns, memory_order_seq_cst);
+}
+
+/* A turn waits only for those with earlier tickets, so no two wait for each other, and none starves. Unlike a claim,
+ * the size is only a guess, so it lowers no other state's limit. */
+void budget_await_room(struct memory *h, size_t growth)
+{
+    if (!h->worker || h->has_large_block || h->claimed || growth < larger(h->step, LARGE_LEAST_BYTES))
+        return;
+
+    /* seq_cst: pairs with announced_by_others. Whoever draws a later ticket sees the size. */
+    struct worker *w = h->worker;
+    h->has_large_block = true;
+    renew_announcement(w);
+    atomic_store_explicit(&w->announcement.ticket, 0, memory_order_seq_cst);
+    atomic_store_explicit(&w->announcement.expected_bytes, growth * LARGE_COPIES, memory_order_seq_cst);
+    uint64_t ticket = atomic_fetch_add_explicit(&w->sched->last_ticket, 1, memory_order_seq_cst) + 1;
+    atomic_store_explicit(&w->announcement.ticket, ticket, memory_order_seq_cst);
+
+    /* relaxed: the flag publishes no other data. */
+    bool was_collecting = atomic_exchange_explicit(&w->watched.collects, true, memory_order_relaxed);
+    while (!has_room(h, growth * LARGE_COPIES)) {
+        uv_sleep(POLL_MS);
+        renew_announcement(w);
+    }
+    atomic_store_explicit(&w->watched.collects, was_collecting, memory_order_relaxed);
+}
+
+bool budget_is_needed_back(const struct memory *h)
+{
+    if (!h->has_large_block)
+        return false;
+
+    /* relaxed: this worker has stored the value. */
+    bool is_worth_a_cycle =
+        atomic_load_explicit(&h->worker->announcement.expected_bytes, memory_order_relaxed) > h->used / 2;
+    return is_worth_a_cycle && h->node_bytes + h->used > h->scale - h->scale / CROWDED_PART;
+}
+
+void budget_end_turn(struct memory *h)
+{
+    budget_release_claim(h);
+    if (h->has_large_block)
+        atomic_store_explicit(&h->worker->announcement.expected_bytes, 0, memory_order_seq_cst);
+    h->has_large_block = false;
+}
+
+/* --- following the node --- */
+
+/* Memory that this state has freed may stay resident, and is then reused at no cost. So a well-filled node lowers
+ * the limit only by as much as it has grown, unless it is growing into its reserve. */
+static size_t soft_limit(const struct memory *h, size_t node_bytes)
+{
+    size_t growth = minus(node_bytes, h->node_bytes);
+    bool is_well_filled = node_bytes > h->scale - h->scale / CROWDED_PART;
+    bool takes_reserve = node_bytes > h->scale && growth >= STEP_LEAST_BYTES / 2;
+
+    size_t by_reading = minus(h->used + h->scale, node_bytes);
+    return is_well_filled && !takes_reserve ? larger(by_reading, minus(h->soft, growth)) : by_reading;
+}
+
+void budget_update(struct memory *h)
+{
+    if (!h->worker)
+        return;
+
+    struct sched *s = h->worker->sched;
+    struct headroom_reading node = headroom_read(&s->headroom);
+    set_claim(h, smaller(h->claimed, minus(h->claim_end, h->used)));
+    node.used += announced_by_others(h).claimed;
+
+    h->scale = headroom_scale(node);
+    size_t free_bytes = minus(h->scale, node.used), share = larger(h->scale / s->options.workers, h->used);
+    h->small = larger(free_bytes / SMALL_FREE_PART, larger(share / SMALL_SHARE_PART, SMALL_LEAST_BYTES));
+
+    h->soft = larger(soft_limit(h, node.used), h->small);
+    h->hard = h->soft + (node.limit - h->scale) / 2;
+    h->node_bytes = node.used;
+    budget_plan_survey(h, smaller(h->surveyed, h->used));
+
+    /* Above the limit, each step costs a collection, so the steps must not shrink with the free memory. */
+    size_t step = h->used > h->soft ? h->used / STEP_PART : free_bytes / s->options.workers / 2;
+    h->step = larger(smaller(step, share / STEP_PART), STEP_LEAST_BYTES);
+}
+
+void budget_update_after_collection(struct memory *h, size_t before)
+{
+    if (!h->worker)
+        return;
+
+    if (before >
+        h->scale /
+            RESERVE_PART) /* this visits every thread's free blocks, which a small heap cannot afford */
+        mem_give_back();
+    h->collected_turns = h->worker->turns;
+    headroom_forget(&h->worker->sched->headroom);
+    budget_update(h);
+}
+
+bool budget_may_hold_garbage(const struct memory *h)
+{
+    struct worker *w = h->worker;
+    return h->used > IDLE_LEAST_BYTES && w->turns != h->collected_turns &&
+           headroom_was_short(&w->sched->headroom);
+}
+
+void budget_wake_others(const struct memory *h)
+{
+    if (!h->worker || !headroom_was_short(&h->worker->sched->headroom))
+        return;
+
+    struct sched *s = h->worker->sched;
+    /* acquire: pairs with the release in add (sched.c). */
+    uint32_t count = atomic_load_explicit(&s->count, memory_order_acquire);
+    for (uint32_t i = THREAD_WORKER; i < count; i++)
+        worker_wake(sched_worker(s, i));
+}
+
+void budget_follow_node(struct memory *h, struct worker *w)
+{
+    h->worker = w;
+    h->soft = 0;
+    budget_update(h);
+    h->alarm = h->used + h->step;
+}

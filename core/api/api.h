@@ -40,7 +40,8 @@ struct dz_host {
     uint32_t selector_worker; /* the C selectors' worker, or 0; guarded by `selecting` */
     size_t selector_count;
     struct c_selector {
-        dz_selector fn;
+        dz_selector fn; /* exactly one of the two functions is set */
+        dz_weighted_selector weighted_fn;
         void *ctx;
     } selectors[SELECTORS_MAX];
 };

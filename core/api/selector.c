@@ -37,7 +37,7 @@ static int make_worker(struct dz_host *host)
     return OK;
 }
 
-static int add(struct dz_host *host, const char *name, dz_selector fn, void *ctx)
+static int add(struct dz_host *host, const char *name, struct c_selector selector)
 {
     struct selectors *names = &host->core.driver.selectors;
     struct sup_function function;
@@ -45,7 +45,9 @@ static int add(struct dz_host *host, const char *name, dz_selector fn, void *ctx
     if (selectors_find(names, name, strlen(name), &function)) {
         const struct c_selector *s =
             &host->selectors[function.generation == C_GENERATION ? function.number : 0];
-        return function.generation == C_GENERATION && s->fn == fn && s->ctx == ctx ? OK : ERR_EXIST;
+        bool is_same =
+            s->fn == selector.fn && s->weighted_fn == selector.weighted_fn && s->ctx == selector.ctx;
+        return function.generation == C_GENERATION && is_same ? OK : ERR_EXIST;
     }
 
     if (selector_is_builtin(name, strlen(name)))
@@ -64,20 +66,31 @@ static int add(struct dz_host *host, const char *name, dz_selector fn, void *ctx
         .kind = 'f',
     };
     pthread_mutex_lock(&host->lock);
-    host->selectors[host->selector_count++] = (struct c_selector){fn, ctx};
+    host->selectors[host->selector_count++] = selector;
     pthread_mutex_unlock(&host->lock);
     return selectors_register(names, name, strlen(name), &function);
 }
 
-int dz_host_register_selector(dz_host *host, const char *name, dz_selector selector, void *ctx)
+static int register_selector(struct dz_host *host, const char *name, struct c_selector selector)
 {
-    if (!host || !api_is_name(name) || !selector)
+    if (!host || !api_is_name(name) || (!selector.fn && !selector.weighted_fn))
         return ERR_ARGUMENT;
 
     pthread_mutex_lock(&host->selecting);
-    int err = add(host, name, selector, ctx);
+    int err = add(host, name, selector);
     pthread_mutex_unlock(&host->selecting);
     return err;
+}
+
+int dz_host_register_selector(dz_host *host, const char *name, dz_selector selector, void *ctx)
+{
+    return register_selector(host, name, (struct c_selector){.fn = selector, .ctx = ctx});
+}
+
+int dz_host_register_weighted_selector(dz_host *host, const char *name, dz_weighted_selector selector,
+                                       void *ctx)
+{
+    return register_selector(host, name, (struct c_selector){.weighted_fn = selector, .ctx = ctx});
 }
 
 /* Finds the C selector that the SPAWN refers to.  */
@@ -101,11 +114,12 @@ static bool find(struct dz_host *host, const struct spawn *s, struct c_selector 
     return found;
 }
 
-/* Calls the selector with the spawn's arguments, { nodes, child_id }. Returns true if it chose a node.
+/* Calls the selector with the spawn's arguments, { nodes, child_id, weight }. Returns true if it chose a node.
  * Otherwise `out` says why not. */
 static bool choose(struct dz_host *host, const struct c_selector *selector, const struct spawn *s, char *out)
 {
     uint32_t count = 0;
+    uint64_t weight;
     const uint8_t *nodes;
     const char *id;
     size_t nodes_len, id_len;
@@ -114,8 +128,8 @@ static bool choose(struct dz_host *host, const struct c_selector *selector, cons
 
     snprintf(out, NODE_TEXT_MAX, "the selector was given invalid arguments");
     read_init(&r, s->args, s->args_len);
-    if (!s->args || read_array(&r, &count) || count < 2 || read_skip(&r, &nodes, &nodes_len) ||
-        read_string(&r, &id, &id_len) || id_len >= sizeof child_id)
+    if (!s->args || read_array(&r, &count) || count < 3 || read_skip(&r, &nodes, &nodes_len) ||
+        read_string(&r, &id, &id_len) || id_len >= sizeof child_id || read_uint(&r, &weight))
         return false;
     memcpy(child_id, id, id_len);
     child_id[id_len] = 0;
@@ -123,7 +137,9 @@ static bool choose(struct dz_host *host, const struct c_selector *selector, cons
     struct dz_conversion *conversions = NULL;
     dz_reader reader = reader_over(nodes, nodes_len, host, &conversions);
     out[0] = 0;
-    int err = selector->fn(selector->ctx, &reader, child_id, out, NODE_TEXT_MAX);
+    int err = selector->fn
+                  ? selector->fn(selector->ctx, &reader, child_id, out, NODE_TEXT_MAX)
+                  : selector->weighted_fn(selector->ctx, &reader, child_id, weight, out, NODE_TEXT_MAX);
     conversion_free_all(&conversions);
 
     if (err)

@@ -1,4 +1,4 @@
-/* selector.h - selector functions written in C: dz_host_register_selector.
+/* selector.h - selector functions written in C: dz_host_register_selector and its weighted form.
  * Threads: any. */
 #ifndef API_SELECTOR_H
 #define API_SELECTOR_H

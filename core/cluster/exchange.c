@@ -78,24 +78,32 @@ int exchange_learn_names(const struct exchange *x, struct node *n, const struct 
 
 /* --- statistics --- */
 
-static void build_stats(const struct exchange *x, struct build *b)
+static void build_stats(const struct exchange *x, uint64_t peer, struct build *b)
 {
     struct node_stats stats = view_own_stats(x->view);
-    build_array(b, 4);
+    const struct node *n = stats.load > 0 ? membership_of_peer(x->membership, peer) : NULL;
+    bool has_load = n && n->version >= WEIGHT_VERSION;
+
+    build_array(b, has_load ? 5 : 4);
     build_uint(b, stats.processes);
     build_uint(b, stats.uptime_ms);
     build_uint(b, stats.returns);
     build_bool(b, stats.draining);
+    if (has_load)
+        build_uint(b, (uint64_t)stats.load);
 }
 
 static int read_stats(const struct exchange *x, uint64_t peer, struct read *r)
 {
-    struct node_stats stats;
-    int err = frame_read_array(r, 4);
+    struct node_stats stats = {};
+    uint32_t count = 0;
+    int err = read_array(r, &count) == OK && (count == 4 || count == 5) ? OK : ERR_FORMAT;
     err = err ? err : read_uint(r, &stats.processes);
     err = err ? err : read_uint(r, &stats.uptime_ms);
     err = err ? err : read_uint(r, &stats.returns);
     err = err ? err : read_bool(r, &stats.draining);
+    if (!err && count == 5 && (read_int(r, &stats.load) || stats.load < 0 || stats.load > INT64_MAX / 2))
+        err = ERR_FORMAT;
 
     if (!err)
         membership_stats(x->membership, peer, &stats, now_ms(x));
@@ -135,7 +143,7 @@ static bool send_batch(struct batch *p, bool last)
     frame_begin(&f, CLUSTER_EXCHANGE);
     build_array(&f.build, 5);
     build_bool(&f.build, last && !more);
-    build_stats(x, &f.build);
+    build_stats(x, p->peer, &f.build);
     if (p->begun)
         build_array(&f.build, 0);
     else
@@ -268,7 +276,7 @@ void exchange_heartbeat(const struct exchange *x, uint64_t peer)
 {
     struct frame_out f;
     frame_begin(&f, CLUSTER_STATS);
-    build_stats(x, &f.build);
+    build_stats(x, peer, &f.build);
     frame_send_urgent(&f, x->routes, peer);
 }
 

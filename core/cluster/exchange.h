@@ -5,7 +5,7 @@
  *
  *     EXCHANGE  [last, statistics, nodes, [name registration ...], [[path, epoch] ...]]
  *     VERDICT   [node id, incarnation, returns]
- *     STATS     [processes, uptime ms, returns, draining]: the heartbeat
+ *     STATS     [processes, uptime ms, returns, draining, load]: the heartbeat; a load of 0 is left out
  *     NODES     [[node id, incarnation] ...]
  *     PROBE     [node id, incarnation]: asks when that node was last heard from
  *     REACHED   [node id, incarnation, age ms]: the reply to a PROBE

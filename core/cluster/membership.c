@@ -375,6 +375,7 @@ struct node *membership_session(struct membership *m, uint64_t peer, const struc
     if (n->incarnation != info->incarnation || n->host_id != info->host_id)
         new_incarnation(n, info);
     n->peer = peer;
+    n->version = info->version;
     n->has_failed = false;
     n->dial_ms = 0;
 

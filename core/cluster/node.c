@@ -90,6 +90,7 @@ void node_record_build(const struct node_record *r, struct build *b)
 
     build_kstring(b, "status", r->status);
     build_kint(b, "process_count", r->processes);
+    build_kint(b, "load", r->load);
     build_kint(b, "uptime_ms", (int64_t)r->uptime_ms);
     build_kint(b, "last_heartbeat_at", (int64_t)r->last_heartbeat_at);
     build_kint(b, "incarnation", (int64_t)r->incarnation);
@@ -113,6 +114,7 @@ void node_build(const struct node *n, struct build *b, uint64_t now_ms, uint64_t
         .id = n->id,
         .status = node_status_text(n),
         .processes = met ? (uint32_t)n->stats.processes : 0,
+        .load = met ? n->stats.load : 0,
         .uptime_ms = met ? n->stats.uptime_ms + (now_ms - n->stats_ms) : 0,
         .last_heartbeat_at = n->incarnation && wall_ms > silence ? wall_ms - silence : 0,
         .incarnation = n->incarnation,

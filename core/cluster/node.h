@@ -23,6 +23,7 @@ enum node_status {
 /* The contents of a heartbeat. */
 struct node_stats {
     uint64_t processes;
+    int64_t load; /* see proc/table.h; view_count_weight changes it between two heartbeats */
     uint64_t uptime_ms;
     uint64_t returns; /* number of times that this incarnation has rejoined after being declared lost */
     bool draining;
@@ -43,6 +44,7 @@ struct node {
     struct buf held;  /* the messages held back, each stored as a u32 length followed by its bytes */
     uint64_t incarnation; /* incarnation of the current or last session; 0 if never connected */
     uint64_t host_id;
+    uint16_t version;          /* the session's protocol version, which limits what may be sent */
     uint32_t index;            /* the number that identifies the node's host (proc/pid.h) */
     uint64_t lost_incarnation; /* the node's incarnation when it last went down */
     struct detector detector;
@@ -79,6 +81,7 @@ struct node_record {
     const char *id;
     const char *status;
     uint32_t processes;
+    int64_t load;
     uint64_t uptime_ms;
     uint64_t last_heartbeat_at;
     uint64_t incarnation;

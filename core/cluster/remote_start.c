@@ -82,6 +82,27 @@ static int send_spawn(struct remote_starts *r, struct thread *from, uint32_t nod
     return err;
 }
 
+/* Like send_spawn, but leaves out the child's weight. No selector chooses an older node for a child with a weight,
+ * but a child may be restarted on such a node after an update has given it one. */
+static int send_to_older_node(struct remote_starts *r, struct thread *from, uint32_t node,
+                              const struct msg *m)
+{
+    struct spawn spawn;
+    int err = spawn_unpack(&r->rt->nodes, m, &spawn);
+    ASSERT(!err); /* the message was packed locally */
+    spawn.weight = 0;
+
+    struct msg *plain = spawn_pack(&r->rt->nodes, &spawn);
+    if (!plain)
+        return ERR_NOMEM;
+    plain->from = m->from;
+    plain->to = m->to;
+    plain->ref = m->ref;
+    err = send_spawn(r, from, node, plain);
+    msg_free(plain);
+    return err;
+}
+
 int remote_start_request(struct remote_starts *r, struct thread *from, uint32_t node, struct msg **take,
                          struct pid *cancel)
 {
@@ -97,7 +118,8 @@ int remote_start_request(struct remote_starts *r, struct thread *from, uint32_t 
         return err;
 
     m->ref = START_REF | request;
-    err = send_spawn(r, from, node, m);
+    bool is_older = routes_get(r->routes, node) && routes_version(r->routes, node) < WEIGHT_VERSION;
+    err = is_older ? send_to_older_node(r, from, node, m) : send_spawn(r, from, node, m);
     if (err) {
         struct start_request *a = take_pending(r, request);
         mem_free(a);

@@ -41,7 +41,7 @@ static struct node_entry *host_of(const struct routes *r, uint32_t number)
     return nodes_get(r->nodes, nodes_resolve(r->nodes, number));
 }
 
-int routes_open(struct routes *r, uint32_t number, uint64_t peer)
+int routes_open(struct routes *r, uint32_t number, uint64_t peer, uint16_t version)
 {
     struct node_entry *host = host_of(r, number);
     const char *id = host->id;
@@ -51,10 +51,17 @@ int routes_open(struct routes *r, uint32_t number, uint64_t peer)
     int err = smap_put(&r->by_id, id, strlen(id), (void *)(uintptr_t)host->number);
     pthread_rwlock_unlock(&r->lock);
 
+    atomic_store_explicit(&host->version, version, memory_order_relaxed);
     /* release, pairs with the acquire in routes_get: a sender sees the fully prepared session. */
     if (!err)
         atomic_store_explicit(&host->route, peer, memory_order_release);
     return err;
+}
+
+uint16_t routes_version(const struct routes *r, uint32_t host)
+{
+    /* relaxed: the caller has called routes_get, whose acquire makes the version visible. */
+    return atomic_load_explicit(&host_of(r, host)->version, memory_order_relaxed);
 }
 
 void routes_set_unreachable(struct routes *r, uint32_t host, bool unreachable)

@@ -52,8 +52,8 @@ void routes_fini(struct routes *r);
 /* If `transport` is NULL, the previous transport is no longer in use when this returns. */
 void routes_attach(struct routes *r, struct transport *transport);
 /* Opens the route to a host. A host has one number for each of its past and present names, and `host` may be
- * any of these numbers. Errors: ERR_NOMEM. */
-int routes_open(struct routes *r, uint32_t host, uint64_t peer);
+ * any of these numbers. `version` is the session's protocol version. Errors: ERR_NOMEM. */
+int routes_open(struct routes *r, uint32_t host, uint64_t peer, uint16_t version);
 /* Stops all sending to the host. The route need not be open. */
 void routes_close(struct routes *r, uint32_t host);
 
@@ -66,6 +66,8 @@ bool routes_is_unreachable(const struct routes *r, uint32_t host);
 void routes_set_suspect(struct routes *r, uint32_t host, bool suspect);
 /* Returns the number of the session with the host, or 0 if there is no session. */
 uint64_t routes_get(const struct routes *r, uint32_t host);
+/* Returns the protocol version of the session that routes_get has just returned. */
+uint16_t routes_version(const struct routes *r, uint32_t host);
 /* Finds the connected host with the given node id. Returns ERR_NOCONNECTION if there is none. */
 int routes_find(struct routes *r, const char *id, size_t len, uint32_t *host);
 int routes_send(struct routes *r, uint64_t peer, uint64_t key, const void *data, size_t len, unsigned flags);

@@ -269,7 +269,7 @@ static int launch(struct start_server *s, struct thread *t, const struct spawn *
 
     m->to = *reserved;
     *take = NULL;
-    proc_send_must(t, m);
+    spawn_admit(t, m, spawn->weight);
     return 0;
 }
 
@@ -321,18 +321,26 @@ static int check_place(struct start_server *s, const struct spawn *spawn, uint32
     return err ? err : placement_supersede(s->placement, &key, false, older);
 }
 
-static void reply_to_probe(struct start_server *s, struct caller caller, const struct str *name)
+/* A probe reserves no room, because a dry run sends it too. */
+static void reply_to_probe(struct start_server *s, const struct msg *m, const struct spawn *probe)
 {
-    char message[256 + NODE_ID_MAX + 40];
-    if (name->s && (!s->host->has_behavior || s->host->has_behavior(s->host->ctx, name->s, name->len))) {
-        struct pid by = {0, CANCEL_SLOT, (uint32_t)caller.ref};
-        proc_send_small_reply(s->system, by, caller.pid, caller.ref, NULL, 0);
+    const struct str *name = &probe->name;
+    struct pid by = {0, CANCEL_SLOT, (uint32_t)m->ref};
+    if (probe->flags & SPAWN_BY_UPDATE) {
+        if (nodes_is_self(&s->rt->nodes, probe->parent.node))
+            table_set_weight(&s->rt->table, probe->parent, probe->weight, false);
+    } else if (name->s && s->host->has_behavior && !s->host->has_behavior(s->host->ctx, name->s, name->len)) {
+        char message[256 + NODE_ID_MAX + 40];
+        snprintf(message, sizeof message, "there is no behaviour '%.*s' on %s",
+                 name->len < 255 ? (int)name->len : 255, name->s, nodes_self_id(&s->rt->nodes));
+        refuse(s, (struct caller){m->from, m->ref}, ERR_NOBEHAVIOR, message);
+        return;
+    } else if (!table_weight_fits(&s->rt->table, probe->weight)) {
+        spawn_refuse_weight(s->system, m, by, probe->weight);
         return;
     }
 
-    snprintf(message, sizeof message, "there is no behaviour '%.*s' on %s",
-             name->len < 255 ? (int)name->len : 255, name->s ? name->s : "", nodes_self_id(&s->rt->nodes));
-    refuse(s, caller, ERR_NOBEHAVIOR, message);
+    proc_send_small_reply(s->system, by, m->from, m->ref, NULL, 0);
 }
 
 /* Refuses a remote child because this node has no valid lease (proc/lease.h). The supervisor tries another
@@ -376,7 +384,7 @@ static int serve(struct start_server *s, uint32_t node, struct msg *m)
 
     err = err ? err : check_version(s, node, &spawn);
     if (!err && (spawn.flags & SPAWN_PROBE)) {
-        reply_to_probe(s, caller, &spawn.name);
+        reply_to_probe(s, m, &spawn);
         msg_free(m);
         return 0;
     }
@@ -460,7 +468,7 @@ int start_local(struct start_server *s, struct thread *from, struct msg **take, 
     ASSERT(!err); /* the message was packed locally */
 
     if (spawn.flags & SPAWN_PROBE) { /* only supervisors probe, so this is the system thread */
-        reply_to_probe(s, (struct caller){m->from, m->ref}, &spawn.name);
+        reply_to_probe(s, m, &spawn);
         msg_free(m);
         *take = NULL;
         return 0;

@@ -3,6 +3,7 @@
 #include <string.h>
 #include "base/alloc.h"
 #include "base/err.h"
+#include "cluster/envelope.h"
 
 /* When REQ_SELECT_NODE (supervisor/choice.h) chooses this host, the new process counts towards the host's
  * load even before it exists. If the process never starts, the choice stops counting after this time. A
@@ -29,6 +30,10 @@ int view_set_self(struct view *v, const uint8_t *attributes, size_t len, uint64_
     v->incarnation = incarnation;
     if (v->attributes)
         memcpy(v->attributes, attributes, len);
+
+    /* relaxed: see table_capacity. */
+    atomic_store_explicit(&v->rt->table.capacity, selector_capacity_in(v->attributes, len),
+                          memory_order_relaxed);
     return len && !v->attributes ? ERR_NOMEM : 0;
 }
 
@@ -48,10 +53,17 @@ static uint32_t own_processes(const struct view *v)
     return atomic_load_explicit(&v->rt->table.count, memory_order_relaxed);
 }
 
+/* Returns the estimate of this host's load, which selectors see. */
+static int64_t own_load(const struct view *v)
+{
+    return env_now_ms(v->rt->env) < v->expected_until_ms ? v->expected_load : table_weights(&v->rt->table);
+}
+
 struct node_stats view_own_stats(const struct view *v)
 {
     return (struct node_stats){
         .processes = own_processes(v),
+        .load = table_weights(&v->rt->table),
         .uptime_ms = env_now_ms(v->rt->env) - v->started_ms,
         .returns = v->membership->returns,
         .draining = v->leaving || view_is_draining(v),
@@ -88,6 +100,7 @@ static struct candidate own_candidate(const struct view *v)
         .draining = view_is_draining(v),
         .process_count = processes,
         .placed_since = own_pending_starts(v, processes),
+        .load = own_load(v),
         .attributes = v->attributes,
         .attributes_len = v->attributes_len,
     };
@@ -102,6 +115,8 @@ static struct candidate candidate_of(const struct node *n)
         .draining = n->stats.draining,
         .process_count = (uint32_t)n->stats.processes,
         .placed_since = n->placed_since,
+        .load = n->stats.load,
+        .is_before_weights = n->version < WEIGHT_VERSION,
         .down = !node_is_met(n),
         .attributes = n->attributes,
         .attributes_len = n->attributes_len,
@@ -140,6 +155,32 @@ void view_count_placed(struct view *v, uint32_t node)
             v->membership->nodes[i]->placed_since++;
 }
 
+/* A child that would exceed the capacity is not counted, because the node will probably decline it. */
+static int64_t changed_load(int64_t load, int64_t change, int64_t capacity)
+{
+    if (change > 0 && load + change > capacity)
+        return load;
+    return load + change > 0 ? load + change : 0;
+}
+
+void view_count_weight(struct view *v, uint32_t node, int64_t change)
+{
+    if (node == 0) {
+        uint64_t now_ms = env_now_ms(v->rt->env);
+        v->expected_load = changed_load(own_load(v), change, table_capacity(&v->rt->table));
+        if (now_ms >= v->expected_until_ms)
+            v->expected_until_ms = now_ms + OWN_CHOICE_MS;
+        return;
+    }
+
+    for (uint32_t i = 0; i < v->membership->count; i++) {
+        struct node *n = v->membership->nodes[i];
+        if (n->index == node)
+            n->stats.load =
+                changed_load(n->stats.load, change, selector_capacity_in(n->attributes, n->attributes_len));
+    }
+}
+
 /* --- records --- */
 
 void view_build_self(const struct view *v, struct build *b, const struct transport *transport)
@@ -148,6 +189,7 @@ void view_build_self(const struct view *v, struct build *b, const struct transpo
         .id = nodes_self_id(&v->rt->nodes),
         .status = view_is_draining(v) ? "draining" : "up",
         .processes = own_processes(v),
+        .load = own_load(v),
         .uptime_ms = env_now_ms(v->rt->env) - v->started_ms,
         .last_heartbeat_at = rt_wall_ms(v->rt),
         .incarnation = v->incarnation,

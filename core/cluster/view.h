@@ -21,6 +21,9 @@ struct view {
      * The number is ignored after `promised_until_ms`. */
     uint32_t promised;
     uint64_t promised_until_ms;
+    /* Likewise, the load that this host will have, until `expected_until_ms`. */
+    int64_t expected_load;
+    uint64_t expected_until_ms;
     atomic_bool draining;
     bool leaving; /* this host is about to leave the cluster; other nodes see it as draining */
 };
@@ -40,9 +43,11 @@ struct node_stats view_own_stats(const struct view *v);
  * and returns the total number. The id strings are valid only until the calling process returns control to
  * the scheduler. */
 size_t view_candidates(const struct view *v, struct candidate *out, size_t cap);
-/* Adds one to the node's load, for a process that was just placed there and is not yet in the node's own
+/* Counts a process that was just placed on the node, and is not yet in the node's own
  * process count. `node` is 0 for this host. */
 void view_count_placed(struct view *v, uint32_t node);
+/* Likewise, changes the estimate of a node's load by the weight of a child that will arrive or leave. */
+void view_count_weight(struct view *v, uint32_t node, int64_t change);
 
 /* Builds this host's record in the format of cluster.nodes(). `transport` may be NULL. */
 void view_build_self(const struct view *v, struct build *b, const struct transport *transport);

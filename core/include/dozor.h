@@ -764,7 +764,7 @@ DZ_API int dz_host_subscribe(dz_host *host, const char *const *types, size_t cou
  * delivered to the handler first. */
 DZ_API void dz_host_unsubscribe(dz_host *host, dz_subscription *subscription);
 
-/* Chooses the node for a child. `nodes` is an array of maps with id, name, host, port, status, process_count,
+/* Chooses the node for a child. `nodes` is an array of maps with id, name, host, port, status, process_count, load,
  * uptime_ms, last_heartbeat_at, incarnation and attributes; the local node is first. Write the chosen node's
  * id, zero-terminated, to the `size` bytes at `out`, and return 0. Any other return value is reported as
  * no_available_node.
@@ -779,6 +779,16 @@ typedef int (*dz_selector)(void *ctx, const dz_reader *nodes, const char *child_
  * error. Errors: exists (a built-in or registered selector has the name), too_large (the host already has 64
  * selectors), bad_argument, out_of_memory. */
 DZ_API int dz_host_register_selector(dz_host *host, const char *name, dz_selector selector, void *ctx);
+
+/* Experimental: a minor release may change or remove this type.
+ * Like dz_selector, but also receives the `weight` in the child's spec, or 0. */
+typedef int (*dz_weighted_selector)(void *ctx, const dz_reader *nodes, const char *child_id, uint64_t weight,
+                                    char *out, size_t size);
+
+/* Experimental: a minor release may change or remove this function.
+ * Like dz_host_register_selector, for a selector that needs the child's weight. */
+DZ_API int dz_host_register_weighted_selector(dz_host *host, const char *name, dz_weighted_selector selector,
+                                              void *ctx);
 
 /* -------------------------------------------------------------------------------------------- metrics --- */
 

@@ -70,7 +70,8 @@ struct node_entry {
     atomic_bool unreachable; /* this flag and the next two describe the state of the session */
     atomic_bool suspect;
     atomic_bool overrun;
-    struct list ended; /* entry in nodes.ended or nodes.removed */
+    _Atomic uint16_t version; /* the session's protocol version */
+    struct list ended;        /* entry in nodes.ended or nodes.removed */
     uint64_t ended_ms;
 };
 

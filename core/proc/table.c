@@ -21,6 +21,7 @@ int table_init(struct table *t)
 {
     memset(t, 0, sizeof *t);
     pthread_mutex_init(&t->lock, NULL);
+    atomic_init(&t->capacity, NO_CAPACITY);
     return 0;
 }
 
@@ -125,7 +126,53 @@ void table_release(struct table *t, struct slot *s)
         atomic_fetch_sub_explicit(&t->count, 1, memory_order_relaxed);
 
     pthread_mutex_lock(&t->lock);
+    if (s->weight)
+        atomic_fetch_sub_explicit(&t->weights, s->weight, memory_order_relaxed);
+    s->weight = 0;
     append_free(t, s);
+    pthread_mutex_unlock(&t->lock);
+}
+
+bool table_weight_fits(const struct table *t, int64_t change)
+{
+    return change <= 0 || table_weights(t) + change <= table_capacity(t);
+}
+
+/* The caller holds the lock. */
+static bool add_weight(struct table *t, int64_t change, bool must_fit)
+{
+    if (must_fit && !table_weight_fits(t, change))
+        return false;
+    atomic_fetch_add_explicit(&t->weights, change, memory_order_relaxed);
+    return true;
+}
+
+bool table_add_weight(struct table *t, int64_t change, bool must_fit)
+{
+    pthread_mutex_lock(&t->lock);
+    bool fits = add_weight(t, change, must_fit);
+    pthread_mutex_unlock(&t->lock);
+    return fits;
+}
+
+bool table_set_weight(struct table *t, struct pid pid, uint32_t weight, bool must_fit)
+{
+    /* If the slot is found, a concurrent table_release has yet to take the lock, and subtracts the new weight. */
+    pthread_mutex_lock(&t->lock);
+    struct slot *s = table_find(t, pid);
+    bool fits = !s || add_weight(t, (int64_t)weight - s->weight, must_fit);
+    if (s && fits)
+        s->weight = weight;
+    pthread_mutex_unlock(&t->lock);
+    return fits;
+}
+
+void table_pass_weight(struct table *t, struct pid relay, struct pid successor)
+{
+    struct slot *from = table_slot(t, relay.slot), *to = table_slot(t, successor.slot);
+    pthread_mutex_lock(&t->lock);
+    to->weight = from->weight;
+    from->weight = 0;
     pthread_mutex_unlock(&t->lock);
 }
 

@@ -56,6 +56,7 @@ struct slot {
     _Atomic uint8_t rank;     /* enum rank */
     _Atomic uint8_t killed;   /* a KILL has been posted to the process's thread */
     _Atomic uint8_t ending;   /* the process is certain to exit, or has been sent a KILL */
+    uint32_t weight;          /* the process's part of table.weights; protected by the table's lock */
     /* This field and the next three are hints for back-pressure (cluster/busy.h). `taken` measures progress: it grows
      * when the process dequeues a message, and when the process itself pauses as a sender. */
     _Atomic uint32_t taken;
@@ -92,6 +93,9 @@ struct slot {
 #define LOAD_BYTES   (LOAD_MESSAGE - 1)
 #define LOAD_OWNER   (1ull << 60)
 
+#define WEIGHT_MAX  1000000000u
+#define NO_CAPACITY INT64_MAX
+
 struct table {
     pthread_mutex_t lock;
     _Atomic(struct slot *) chunks[TABLE_MAX / TABLE_CHUNK];
@@ -101,6 +105,8 @@ struct table {
     _Atomic uint32_t count; /* number of processes that are not hidden */
     /* Counts the calls of table_set_parent_of, each of which may change the results of table_branch. */
     _Atomic uint64_t adoptions;
+    _Atomic int64_t weights;  /* the node's load; written under the lock */
+    _Atomic int64_t capacity; /* the limit of that load, or NO_CAPACITY */
 };
 
 int table_init(struct table *t);
@@ -236,6 +242,29 @@ static inline void table_set_awaited(struct slot *s, uint32_t index)
 {
     atomic_store_explicit(&s->awaited, index, memory_order_relaxed); /* relaxed: only a hint */
 }
+
+/* The node's *load* is the sum of its children's weights, and its capacity limits that sum. A child of an
+ * ordinary supervisor counts from the reservation of its slot until table_release. The coordinator adds and
+ * subtracts the weights of shared children itself (lua/dozor/coordinator/capacity.lua). The check and the
+ * count of a weight are one step, under the table's lock, so any thread may call these functions. */
+
+/* relaxed, in both: the numbers publish no other data. */
+static inline int64_t table_weights(const struct table *t)
+{
+    return atomic_load_explicit(&t->weights, memory_order_relaxed);
+}
+static inline int64_t table_capacity(const struct table *t)
+{
+    return atomic_load_explicit(&t->capacity, memory_order_relaxed);
+}
+/* True if the load may change by `change`. It may always shrink, even above the capacity. */
+bool table_weight_fits(const struct table *t, int64_t change);
+/* Changes the load. With `must_fit`, changes nothing and returns false unless table_weight_fits is true. */
+bool table_add_weight(struct table *t, int64_t change, bool must_fit);
+/* Like table_add_weight, but replaces the weight of a process or a reserved slot. Ignores a dead pid. */
+bool table_set_weight(struct table *t, struct pid pid, uint32_t weight, bool must_fit);
+/* Gives the weight of a relay (relay.h) to its successor, which has none. Both pids must be alive. */
+void table_pass_weight(struct table *t, struct pid relay, struct pid successor);
 
 /* Sets the mailbox limits; 0 selects the default. */
 void table_set_limits(struct slot *s, uint32_t messages, uint64_t bytes);

@@ -30,12 +30,19 @@ static size_t get_nodes(struct sup_nodes *nodes, const struct candidate **out)
     return count;
 }
 
+static void count_weight(struct sup_nodes *nodes, uint32_t node, int64_t change)
+{
+    struct driver *d = container_of(nodes, struct driver, nodes);
+    d->ports.count_weight(d->ports.ctx, node, change);
+}
+
 void driver_init(struct driver *d, struct rt *rt, const struct place_ports *ports)
 {
     memset(d, 0, sizeof *d);
     d->rt = rt;
     d->ports = *ports;
     d->nodes.get = get_nodes;
+    d->nodes.count_weight = count_weight;
     selectors_init(&d->selectors);
     atomic_init(&d->next_id, 1);
     atomic_init(&d->gave_up, false);

@@ -201,6 +201,37 @@ row "children_down" {
   cure = leave_alone,
 }
 
+local function pumps(weight)
+  local children = {}
+  for i = 1, 3 do
+    children[i] = { id = "pump" .. i, behavior = "pump", weight = weight, node_selector = { where = { role = "small" } } }
+  end
+  return { name = "plant", children = children }
+end
+
+local function start_small_node() test.start_node { attributes = { role = "small", capacity = 10 } } end
+
+row "capacity_short" {
+  severity = "degraded", ready = true, lasts_ms = 600000,
+  shows = { "^cluster$", "^no room for 2 pending children; the missing capacity is 12$", "^dozor why plant$" },
+  cause = function()
+    start_small_node()
+    S.start(pumps(6))
+  end,
+  cure = function() S.update("plant", pumps(3)) end,
+}
+
+row "node_over_capacity" {
+  severity = "degraded", ready = true,
+  shows = { "^node%-2$", "^carries 12 of 10, ", "^dozor nodes$" },
+  cause = function()
+    start_small_node()
+    S.start(pumps(3))
+    S.update("plant", pumps(4))
+  end,
+  cure = function() S.terminate_child("plant", "pump3") end,
+}
+
 row "no_child_running" {
   severity = "down", ready = true, with = { "children_down" },
   shows = { "^cluster$", "^no child is running$", "^dozor why plant/pump$" },

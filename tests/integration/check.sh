@@ -81,6 +81,23 @@ a_selector_file_places_the_children_of_every_kind_of_supervisor() {
   done
 }
 
+weights_and_capacities_are_checked() {
+  project
+  config 'supervisors = { one { behavior = "meter", weight = -1 } }'
+  refused "children[1].weight" "an integer from 0 to 1000000000"
+
+  config 'supervisors = { one { behavior = "meter" } }' 'attributes = { capacity = "large" }'
+  accepted # without weights, it is an attribute like any other
+  config 'supervisors = { one { behavior = "meter", weight = 1 } }' 'attributes = { capacity = "large" }'
+  refused 'the attribute capacity of node north limits this weight, so it must be an integer from 0 up; got "large"'
+
+  config 'shared_supervisors = { one { behavior = "meter", weight = 9 } }' 'attributes = { capacity = 8 }'
+  accepted
+  config 'shared_supervisors = { one { behavior = "meter", weight = 9 } }' 'attributes = { capacity = 8 }' \
+    'attributes = { capacity = 0 }'
+  accepted "shared_supervisors[1]: children[1].weight: 9 exceeds the capacity of every node"
+}
+
 a_function_in_a_config_is_refused() {
   project
   config 'shared_supervisors = { placed(function() end) }'
@@ -627,6 +644,7 @@ run_tests \
   a_function_in_a_config_is_refused \
   misspelt_names_are_refused_with_a_suggestion \
   named_specs_are_evaluated_and_validated \
+  weights_and_capacities_are_checked \
   a_bad_selector_file_is_refused \
   a_script_can_register_a_name_only_after_the_local_children_have_started \
   a_node_that_the_config_does_not_list_may_join_later \

@@ -36,6 +36,7 @@ dz_shell_test(visits LABELS release_only ENVIRONMENT CC=${CMAKE_C_COMPILER})
 dz_shell_test(reload LABELS release_only COST 100)
 dz_shell_test(roots)
 dz_shell_test(reload_http COST 20)
+dz_shell_test(weights)
 dz_shell_test(state LABELS release_only COST 100)
 dz_shell_test(typescript LABELS release_only ENVIRONMENT no_proxy=*)
 

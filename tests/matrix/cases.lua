@@ -19,6 +19,8 @@ local AXES = {
   { "state", { "running", "finished", "finishing", "stopped", "sleeping" } },
   -- Of the subject's supervisor. The other supervisor has its `usual_strategy`.
   { "strategy", { "one_for_one", "rest_for_one", "one_for_all" } },
+  -- A "heavy" subject has the weight 1. Every node has room for all of them; capacity.lua tests the lack of room.
+  { "mass", { "light", "heavy" } },
 }
 
 local function usual_strategy(case, path)
@@ -60,8 +62,12 @@ local function is_possible(case)
 end
 
 --- Durable workers take every combination. To save time, the other codes vary either the tree or their life.
---- What a strategy does to siblings is tried only with a listed, durable worker.
+--- What a strategy does to siblings is tried only with a listed, durable worker, and a weight only with a permanent,
+--- durable worker that runs.
 local function is_redundant(case)
+  local is_usual = case.code == "durable" and case.restart == "permanent" and case.state == "running"
+  if case.mass == "heavy" and not is_usual then return true end
+
   local is_about_siblings = case.op.is_indirect or case.strategy ~= usual_strategy(case, case.parent)
   if is_about_siblings then return case.code ~= "durable" or case.how ~= "listed" end
   if case.restart == "permanent" and case.state == "running" then return false end
@@ -125,14 +131,15 @@ function M.child_spec(case, revision)
     worker = { behavior = "pool", args = { { behavior = "plain", args = worker.args, size = 1 } } }
   end
   worker.name = case.local_name
-  if case.subject == case.worker then worker.restart = case.restart end
+  local weight = case.mass == "heavy" and 1 or nil
+  if case.subject == case.worker then worker.restart, worker.weight = case.restart, weight end
   if case.shape == "flat" then return worker end
 
   worker.id = "w"
   if case.is_spread then worker.node_selector = selector(case.shape == "outward") end
   local children = { sibling(case.x, "elder"), worker, sibling(case.x, "younger") }
   local x = { supervisor = { strategy = M.strategy_of(case, case.x), children = children } }
-  if case.shape == "subtree" then x.restart = case.restart end
+  if case.shape == "subtree" then x.restart, x.weight = case.restart, weight end
   if case.shape == "subtree" and case.can_finish then
     worker.restart, worker.significant, x.supervisor.auto_shutdown = "transient", true, "any_significant"
   end

@@ -52,7 +52,7 @@ end
 function M.command(name, ...)
   local result = { text = "" }
   local client = { command = name, words = { ... }, options = { json = name == "status" or nil } }
-  local flag = (client.words[#client.words] or ""):match "^%-%-(%a+)$"
+  local flag = (client.words[#client.words] or ""):match "^%-%-([%a-]+)$"
   if flag then client.options[flag] = table.remove(client.words) ~= nil end
   function client.out(...) result.text = result.text .. text.format(...) end
   function client.json(value) result.json = value end
@@ -77,7 +77,9 @@ function M.pid_of(path)
   return pid
 end
 
-function M.start(node) test.equal(test.start_node { attributes = { role = "work" } }, node) end
+function M.start(node, capacity)
+  test.equal(test.start_node { attributes = { role = "work", capacity = capacity or 100 } }, node)
+end
 
 local function has_left(id)
   for _, node in ipairs(dozor.cluster.nodes()) do

@@ -146,6 +146,17 @@ local function note_outcome(case, problems)
   end
 end
 
+--- Checks that each node counts exactly the weights of the subjects that it runs.
+local function check_loads(batch)
+  for _, node in ipairs { cluster.A, cluster.B, cluster.C } do
+    local expected = 0
+    for _, case in ipairs(batch) do
+      if case.mass == "heavy" and (case.seen.marks("alive")[1] or {}).node == node then expected = expected + 1 end
+    end
+    test.equal({ node, load = select(2, cluster.on(node, "load")) }, { node, load = expected })
+  end
+end
+
 local function run(op, batch)
   cluster.write("marks", "")
   cluster.write("preferred", cluster.B)
@@ -175,6 +186,7 @@ local function run(op, batch)
   local result = op.run and op.run()
   cluster.each(batch, function(case) case.seen.result = result or op.each(case) end)
   take_census(world)
+  check_loads(batch)
 
   dozor.kill(follower)
   world.file:close()

@@ -5,6 +5,7 @@ set(matrix bash ${CMAKE_CURRENT_LIST_DIR}/run.sh ${dozor} $<TARGET_FILE:matrix_p
 dz_test(matrix/sample LABELS first_tier COMMAND ${matrix} sample)
 dz_test(matrix/pairs LABELS release_only ENVIRONMENT DOZOR_TEST_WORKERS=8 COMMAND ${matrix} pairs)
 dz_test(matrix/reloads LABELS first_tier COMMAND ${matrix} reloads.lua)
+dz_test(matrix/capacity COMMAND ${matrix} capacity.lua)
 dz_test(matrix/strategies LABELS first_tier COST 20 COMMAND ${matrix} strategies.lua)
 dz_test(matrix/saves LABELS release_only COMMAND ${matrix} saves.lua)
 dz_test(matrix/outages LABELS release_only COMMAND ${matrix} outages.lua)

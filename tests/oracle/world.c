@@ -200,7 +200,7 @@ static size_t only_this_node(struct sup_nodes *nodes, const struct candidate **o
     return 1;
 }
 
-static struct sup_nodes one_node = {only_this_node};
+static struct sup_nodes one_node = {.get = only_this_node};
 
 static void make_machine(struct world *w, struct actor *a, struct sup_spec **spec)
 {

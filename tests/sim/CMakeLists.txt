@@ -75,7 +75,8 @@ if(TARGET dozor-bin)
   endif()
   foreach(first 1 11) # scripts/nightly runs thousands
     dz_sim_test(lua_swarm_${first} LABELS release_only
-      COMMAND dozor-bin sim --swarm --first ${first} --runs ${swarm_share} --jobs 1 --nodes 3 ${swarm})
+      COMMAND dozor-bin sim --swarm --first ${first} --runs ${swarm_share} --jobs 1
+      --time-ms 20000 --calm-ms 40000 ${lua}/unequal.lua)
   endforeach()
   dz_sim_test(lua_swarm_power LABELS release_only COMMAND dozor-bin sim --runs 3 --jobs 1 --faults power --nodes 3 ${swarm})
   dz_sim_test(lua_swarm_unflushed LABELS release_only PASS_REGULAR_EXPRESSION "a change is lost" ENVIRONMENT SWARM=none

@@ -53,6 +53,7 @@ local child_fields = {
   { "start_timeout_ms", { 1000, "infinity", math.huge }, { -1, "soon", true, {}, NAN, "brutal_kill" } },
   { "mailbox_limit", { 5, { messages = 5 }, { bytes = 1000 }, { messages = 3, bytes = 1000 } },
     { -1, 0, "x", true, { message = 3 }, { messages = "x" }, {} } },
+  { "weight", { 0, 1, 1e9 }, { -1, 1.5, 1e9 + 1, "1", true, {}, NAN } },
   { "max_work_ms", { 1, "infinity", math.huge }, { 0, -1, "soon", true, {}, NAN } },
   { "significant", { false }, { "yes", 1, {} } },
   { "own_worker", { false }, { "yes", 1, {}, true } },

@@ -118,6 +118,35 @@ static int register_selector(lua_State *L)
     return 1;
 }
 
+/* load() -> this node's load, and its capacity if it has one */
+static int load(lua_State *L)
+{
+    const struct table *table = &vm_rt(L)->table;
+    int64_t capacity = table_capacity(table);
+    lua_pushnumber(L, (lua_Number)table_weights(table));
+    if (capacity == NO_CAPACITY)
+        return 1;
+    lua_pushnumber(L, (lua_Number)capacity);
+    return 2;
+}
+
+/* add_load(change [, weight]) -> nothing, or the packed refusal of a child with that weight */
+static int add_load(lua_State *L)
+{
+    struct rt *rt = vm_rt(L);
+    int64_t change = (int64_t)luaL_checknumber(L, 1), weight = (int64_t)luaL_optnumber(L, 2, 0);
+    if (table_add_weight(&rt->table, change, weight > 0))
+        return 0;
+
+    struct build b = BUILD_EMPTY;
+    spawn_build_no_room(&rt->table, &b, nodes_self_id(&rt->nodes), weight);
+    int err = build_done(&b);
+    if (!err)
+        lua_pushlstring(L, (const char *)b.buf->data, b.buf->len);
+    build_fini(&b);
+    return err ? vm_raise(L, err, "%s", err_text(err)) : 1;
+}
+
 const luaL_Reg lib_supervisor[] = {
     {"spawn_supervisor", spawn_supervisor},
     {"spawn_share", spawn_share},
@@ -125,5 +154,7 @@ const luaL_Reg lib_supervisor[] = {
     {"rendezvous", rendezvous},
     {"behavior_reference", function_for_table},
     {"register_selector", register_selector},
+    {"load", load},
+    {"add_load", add_load},
     {NULL, NULL},
 };

@@ -423,6 +423,32 @@ local function check_shutdown_timeout(wanted_ms, field, hosts)
   end
 end
 
+local has_checked_capacities = false
+
+--- Checks the nodes' capacities when the first child has a weight. Without weights, `capacity` is an
+--- attribute like any other. Also warns of a weight that none of the child's nodes could take.
+local function check_weight(weight, field, hosts)
+  if not util.is_integer(weight, 1) then return end -- the core reports an invalid weight
+
+  for _, node in ipairs(has_checked_capacities and {} or nodes) do
+    local capacity = node.attributes.capacity
+    if capacity ~= nil and not util.is_integer(capacity, 0) then
+      local text =
+        "the attribute capacity of node %s limits this weight, so it must be an integer from 0 up; got %s"
+      report("error", field .. ".weight", text:format(node.name, text_of(capacity)))
+    end
+  end
+  has_checked_capacities = true
+
+  local function may_fit(node)
+    return type(node.attributes.capacity) ~= "number" or node.attributes.capacity >= weight
+  end
+  if hosts[1] and not filter(hosts, may_fit)[1] then
+    local text = "%d exceeds the capacity of every node that may run the child, so it will be pending"
+    report("warning", field .. ".weight", text:format(weight) .. MAY_JOIN)
+  end
+end
+
 ---@param scope dozor.cli.SpecScope
 function walk(spec, scope)
   if spec.child_template then scope = util.merge(util.merge({}, scope), { is_template = true }) end
@@ -442,6 +468,7 @@ function walk(spec, scope)
     local runners = hosts
     if selector == "local" then runners = scope.hosts or scope.readers or hosts end
     check_shutdown_timeout(child.shutdown_timeout_ms, field, runners)
+    check_weight(child.weight, field, hosts)
     check_child(child, field, scope, hosts, selector ~= "local" and selector ~= "local_first")
   end
 

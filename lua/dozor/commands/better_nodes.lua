@@ -6,8 +6,13 @@
 --- | hash, { node }, a function        | the node that the selector names                                 |
 --- | local_first, local                | its supervisor's node                                            |
 --- | round_robin, least_loaded, random | the emptiest allowed node, until the counts differ by at most 1  |
+---
+--- A child with a weight moves only to a node with room. For such a child, `least_loaded` itself names the
+--- node.
 
+local cluster = require "dozor.cluster"
 local core_request = require "dozor.runtime.request"
+local loads = require "dozor.inspect.loads"
 local paths = require "dozor.runtime.path"
 local restart = require "dozor.commands.restart"
 local util = require "dozor.runtime.util"
@@ -20,6 +25,7 @@ local LOCAL = util.set_of { "local_first", "local" }
 ---@class dozor.commands.Movable a running child that has a selector
 ---@field id string
 ---@field node string
+---@field weight? integer
 ---@field selector dozor.Selector its own, or else its supervisor's
 
 --- Returns the name of the selector that makes the final choice, or nil for `{ node }` and a function value.
@@ -76,6 +82,46 @@ local function named_node(sup, child, up)
   end
 end
 
+--- Returns the nodes in `up` that have room for the child, and the child's own node if it is among them.
+---@param plan { loads: table<string, dozor.inspect.Load>? } remembers the room that the planned moves leave
+local function with_room(plan, child, up)
+  if (child.weight or 0) == 0 then return up end
+  plan.loads = plan.loads or loads.read()
+
+  local fitting = {}
+  for _, id in ipairs(up) do
+    local node = plan.loads[id]
+    if id == child.node or node and node.room >= child.weight then table.insert(fitting, id) end
+  end
+  return fitting
+end
+
+--- The room that a child leaves is not counted, because the moves may be made in another order.
+local function take_room(plan, child, node)
+  if (child.weight or 0) > 0 then plan.loads[node].room = plan.loads[node].room - child.weight end
+end
+
+--- Chooses the node to which a drain moves a child with a weight, or returns nil if none has room for it.
+---@param plan table empty before the first call, and the same for all children of the supervisor
+---@param child { id: string, node: string, weight: integer }
+---@return string?
+function M.node_with_room(plan, sup, child)
+  local node = named_node(sup, child, with_room(plan, child, M.accepting_nodes()))
+  if not node or node == child.node then return nil end
+  take_room(plan, child, node)
+  return node
+end
+
+--- Returns the ids of the nodes that accept children.
+---@return string[]
+function M.accepting_nodes()
+  local up = {}
+  for _, node in ipairs(cluster.nodes()) do
+    if node.status == "up" then table.insert(up, node.id) end
+  end
+  return up
+end
+
 --- Returns the emptiest allowed node that has at least two children fewer than the child's node, or nil.
 local function emptier_node(sup, child, up, counts)
   for _, node in ipairs(util.stable_sort(util.append({}, up), function(id) return counts[id] end)) do
@@ -100,11 +146,10 @@ end
 --- kind "no_node" and the error of a selector as its `cause`. Waits, and raises if the supervisor has exited.
 ---@param sup { pid: dozor.Pid, path: string, node: string, by_node: table<string, integer> }
 ---@param children dozor.commands.Movable[]
----@param up string[] the nodes that accept children
 ---@return dozor.coordinator.Move[]
-function M.plan(sup, children, up)
+function M.plan(sup, children)
   local counts = setmetatable(util.merge({}, sup.by_node), { __index = function() return 0 end })
-  local moves, spread = {}, {}
+  local moves, spread, plan, up = {}, {}, {}, M.accepting_nodes()
 
   local function add_move(child, to, cause)
     if not cause and (not to or to == child.node) then return end
@@ -115,17 +160,19 @@ function M.plan(sup, children, up)
     table.insert(moves, move)
     if to then
       counts[child.node], counts[to] = counts[child.node] - 1, counts[to] + 1
+      take_room(plan, child, to)
     end
   end
 
   for _, child in ipairs(children) do
     local name = name_of(child.selector)
-    if SPREADING[name] then
+    local knows_loads = name == "least_loaded" and (child.weight or 0) > 0
+    if SPREADING[name] and not knows_loads then
       table.insert(spread, child)
     elseif not LOCAL[name] then
-      add_move(child, named_node(sup, child, up))
+      add_move(child, named_node(sup, child, with_room(plan, child, up)))
     elseif child.node ~= sup.node and is_allowed(sup, child, sup.node) then
-      add_move(child, sup.node)
+      add_move(child, with_room(plan, child, { sup.node })[1])
     end
   end
 
@@ -134,7 +181,7 @@ function M.plan(sup, children, up)
   local groups = util.group_by(spread, function(child) return child.node end)
   for _ = 1, #spread do
     local child = take_from_fullest(groups, counts)
-    add_move(child, emptier_node(sup, child, up, counts))
+    add_move(child, emptier_node(sup, child, with_room(plan, child, up), counts))
   end
   return moves
 end

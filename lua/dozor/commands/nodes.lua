@@ -18,6 +18,13 @@ local function loss_text(lost)
   return ("lost at %s (%s)%s"):format(text.clock(lost.at), timeline.loss(lost.reason), replaced)
 end
 
+---@param found dozor.inspect.NodeInfo
+local function load_text(found)
+  if (found.load or 0) == 0 then return nil end
+  local limit = found.capacity and " of " .. text.number(found.capacity) or ""
+  return "carries " .. text.number(found.load) .. limit
+end
+
 --- Returns a record for each node, sorted by id. Only the nodes that replied have statistics.
 local function collect()
   local by_id = {}
@@ -39,7 +46,8 @@ local function collect()
     node.uptime_ms = found.uptime_ms
     node.version = found.version
     node.lease = found.lease and found.lease.state
-    node.detail = shared_view.lease_problem(found.lease)
+    node.load, node.capacity = found.load, found.capacity
+    node.detail = shared_view.lease_problem(found.lease) or load_text(found)
   end
 
   for _, one in ipairs(silent) do

@@ -4,7 +4,6 @@
 --- move only if the operator names that supervisor. They usually do not save their state, so a move loses it.
 
 local better_nodes = require "dozor.commands.better_nodes"
-local cluster = require "dozor.cluster"
 local errors = require "dozor.runtime.errors"
 local find = require "dozor.inspect.find"
 local handover = require "dozor.planned.handover"
@@ -82,7 +81,10 @@ local function read_children(sup)
     if child.spec.restart == "temporary" then
       table.insert(sup.temporary, paths.join(sup.path, child.id))
     elseif selector then
-      table.insert(sup.movable, { id = child.id, node = child.node_id, selector = selector })
+      table.insert(
+        sup.movable,
+        { id = child.id, node = child.node_id, selector = selector, weight = child.spec.weight }
+      )
     end
   end
 end
@@ -153,14 +155,6 @@ local function subtrees_with_losses(top, temporary)
   return has_losses
 end
 
-local function nodes_accepting_children()
-  local up = {}
-  for _, node in ipairs(cluster.nodes()) do
-    if node.status == "up" then table.insert(up, node.id) end
-  end
-  return up
-end
-
 --- Makes the planned moves, with one command for each destination, and notes their outcomes. Once a child has
 --- failed to move or has missed a save, no further child is stopped.
 local function make_moves(client, sup, moves)
@@ -194,7 +188,7 @@ local function rebalance_children(client, sup, has_losses)
     client.out(form, sup.path, text.plural(#sup.movable - #children, "subtree", "subtrees"))
   end
 
-  local moves = better_nodes.plan(sup, children, nodes_accepting_children())
+  local moves = better_nodes.plan(sup, children)
   if not client.options["dry-run"] then make_moves(client, sup, moves) end
   return moves
 end

@@ -55,6 +55,7 @@ end
 local function remove(claim)
   claims[claim.key] = nil
   count_unit(unit_counts, claim, -1)
+  if claim.weight then core.add_load(-claim.weight) end -- see capacity.lua
   M.removed = M.removed + 1
   tasks.wake(M.on_remove)
 end

@@ -59,6 +59,7 @@
 --- starts those that are always on, or have a due alarm or a durable message. The others wait for a message.
 
 local core = require "dozor.core"
+local capacity = require "dozor.coordinator.capacity"
 local claims = require "dozor.coordinator.claims"
 local store = require "dozor.store.client"
 local cluster = require "dozor.cluster"
@@ -259,6 +260,7 @@ immediate.forget_registration = registrations.forget
 ---@return { cause: dozor.Error? }
 function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
 
+immediate.cancel_reservations = capacity.cancel
 waiting.place_listed = directory.place_listed
 waiting.start = directory.start_for_peer
 waiting.change = units.change
@@ -375,9 +377,18 @@ immediate.note_reload = expiry.note_reload
 immediate.count_restarts = restart_counts.update
 waiting.stop = registrations.stop_everywhere
 
+--- Refuses a child's spec with a weight while an older node shares the supervisor. After a failover, that
+--- node would be responsible for some of these children. It would reject their specs, and so leave them down.
+local function check_weight_is_known(asked)
+  if not (asked.with and asked.with.weight) then return end
+  local older = peers.nodes_with(asked.name, function(_, theirs) return not theirs.knows_weights end)[1]
+  if older then units.fail(asked, "invalid_spec", "cannot have a weight until you upgrade " .. older) end
+end
+
 --- Runs an operation on a unit for a function of `dozor.supervisor`. `args` is { operation, asked }.
 function waiting.unit(args)
   local operation, asked = args[1], args[2]
+  check_weight_is_known(asked)
   asked.origin = core.node()
   return directory.locate_until(operation, requests.new(asked), REQUEST_MS)
 end
@@ -445,6 +456,7 @@ end
 ---@field scan_outage? table see scan_outage.lua
 ---@field starting_ms? number see `registrations.starting_ms`
 ---@field starting_configured? string see `registrations.starting_configured`
+---@field without_room? table<string, integer> only from `detailed_status`; see `scan.without_room`
 
 ---@class dozor.coordinator.RegistrationStatus
 ---@field kind string
@@ -483,6 +495,7 @@ function immediate.detailed_status()
     registration.starting = starting[name] or 0
     registration.queued = queued[name] or 0
   end
+  status.without_room = scan.without_room()
   return status
 end
 

@@ -19,6 +19,7 @@
 --- supervisor for them. If an address has further ids, `locate_nested` then asks each nested supervisor.
 
 local core = require "dozor.core"
+local capacity = require "dozor.coordinator.capacity"
 local store = require "dozor.store.client"
 local coordinator = require "dozor.routing.coordinator"
 local core_request = require "dozor.runtime.request"
@@ -100,7 +101,9 @@ end
 
 --- Returns the nodes that can start the unit.
 local function candidates(request, excluded, includes_stopping)
+  local has_weight = capacity.requested_weight(me.registrations[request.name], request) > 0
   return peers.nodes_with(request.name, function(profile, registration)
+    if has_weight and not registration.knows_weights then return false end
     if not profile.is_ready or profile.is_closed or profile.is_draining then return false end
     if profile.is_stopping and not includes_stopping then return false end
     if request.to and request.to ~= profile.node then return false end
@@ -185,6 +188,7 @@ function M.choose(request, excluded)
   progress.is_last_resort = nil
   if node then return node end
 
+  if not me.registrations[request.name] then return nil, cause end -- it has stopped while the selector ran
   local with_stopping = candidates(request, excluded, true)
   if #with_stopping == #staying then return nil, cause end
   progress.is_last_resort = true
@@ -205,14 +209,18 @@ end
 --- Returns the outcome for a unit that no node has accepted, or raises the error that its caller must get.
 ---@param cause? dozor.Error why a node has declined the unit, or why the selector has found none
 ---@param load_error? dozor.Error
+---@param full_nodes? string[]
 ---@return dozor.coordinator.Outcome
-local function outcome_without_node(request, cause, load_error)
+local function outcome_without_node(request, cause, load_error, full_nodes)
   if cause and cause.code == "overloaded" then error(cause, 0) end
+  if full_nodes and request.always_on then error(cause, 0) end -- `ensure_child` does not wait for room
   if load_error then error(load_error, 0) end
   local is_last_node_closing = me.is_closed and not next(peers.others)
   if is_last_node_closing then units.fail(request, "noproc", "cannot start: the host is shutting down") end
 
-  if cause then return { kind = "unplaced", retry_in_ms = M.ROUND_MS, cause = cause } end
+  if cause then
+    return { kind = "unplaced", retry_in_ms = M.ROUND_MS, cause = cause, full_nodes = full_nodes }
+  end
   cause = { code = "no_available_node", message = "no connected node can start the child" }
   return { kind = "retry_later", cause = cause }
 end
@@ -222,7 +230,7 @@ end
 ---@return dozor.coordinator.Outcome
 local function place(request, own_refusal)
   local declined, expects_room = {}, false
-  local cause, load_error
+  local cause, load_error, full_nodes
   while me.registrations[request.name] do -- the supervisor may stop during any wait
     local node, selector_error = M.choose(request, declined)
     local profile = node and peers.get(node)
@@ -239,12 +247,18 @@ local function place(request, own_refusal)
     request.progress.token = nil -- the node may have claimed the record before it declined
     load_error = load_error or outcome.load_error
     if outcome.expects_room then expects_room = true end
-    -- A node that is merely unavailable, for example because it is draining, gives no cause to report.
-    if outcome.cause.code ~= "no_available_node" then cause = outcome.cause end
+
+    -- A lack of room takes precedence, because the unit can wait for room. A node that is merely unavailable,
+    -- for example because it is draining, gives no cause to report.
+    if errors.unplaced_weight(outcome.cause) then
+      cause, full_nodes = outcome.cause, util.append(full_nodes or {}, { profile.node })
+    elseif outcome.cause.code ~= "no_available_node" and not full_nodes then
+      cause = outcome.cause
+    end
   end
 
   if expects_room then return { kind = "retry_later" } end
-  return outcome_without_node(request, cause, load_error)
+  return outcome_without_node(request, cause, load_error, full_nodes)
 end
 
 --- Whether the request was sent here because of an outdated spec: an update has excluded this node for the
@@ -438,15 +452,16 @@ local function locate_free(registration, operation, request, seen)
   return place(request)
 end
 
---- Starts the unit on this node without a look-up. If the claim is refused, the outcome has `seen`.
----@return dozor.coordinator.Outcome
+--- Starts the unit on this node without a look-up. If the claim is refused, the outcome has `seen`. Returns
+--- nil if this node has no room for the unit, which is then likely to run elsewhere already.
+---@return dozor.coordinator.Outcome?
 local function start_blindly(request)
   request.progress.token = "blind"
   local outcome = units.start(request)
   request.progress.token = nil
 
-  if outcome.kind == "declined" then return place(request, outcome) end
-  return outcome
+  if outcome.kind ~= "declined" then return outcome end
+  if not errors.unplaced_weight(outcome.cause) then return place(request, outcome) end
 end
 
 --- Whether this node has the unit. For a request with `only_if_running`, a unit whose record is still being
@@ -478,8 +493,8 @@ local function locate_unit(operation, request)
   -- another child to sleep to make room, so it must first know that the record is free.
   if could_claim_blindly and expects_released and not units.refusal(request) then
     local outcome = start_blindly(request)
-    if not outcome.seen then return outcome end
-    seen = outcome.seen
+    if outcome and not outcome.seen then return outcome end
+    seen = outcome and outcome.seen
   end
 
   seen = seen or store.call("look_up", units.key(request.name, request.id))

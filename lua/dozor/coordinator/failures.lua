@@ -140,6 +140,7 @@ end
 --- fault of the child, so the entry can be removed even if the child has not started since.
 local function is_past_overload(entry)
   local is_refusal = type(entry.cause) == "table" and entry.cause.code == "overloaded"
+    or errors.unplaced_weight(entry.cause)
   return is_refusal and core.now() - entry.last_at > REFUSAL_KEPT_MS
 end
 

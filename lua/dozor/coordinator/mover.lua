@@ -6,7 +6,7 @@
 ---   1. It begins the operation "move" or "restart" (lifecycle.lua), so a unit that is still starting moves
 ---      only after its start is over.
 ---   2. `choose_destination` runs the selector, and asks the chosen node whether it would accept the unit.
----      The unit is not disturbed until a node has agreed, although that node reserves nothing. A shutdown
+---      The unit is not disturbed until a node has agreed, and has reserved room for its weight. A shutdown
 ---      that is short of time does not ask.
 ---   3. `await_ready` runs the *handover* (handover.lua): each process of the unit runs `before_move`,
 ---      finishes its current work, and sets the other messages aside. The operation is suspended meanwhile.
@@ -108,6 +108,24 @@ local function accepts(peer, request)
   local reply = peer and peers.call(peer, "refusal", request)
   if not reply then return false end
   return reply.cause == nil, reply.cause
+end
+
+--- Tells the other nodes that the moves of these units are over, so that they keep no room for them.
+---@param list dozor.coordinator.Unit[]
+local function cancel_reservations(list)
+  local keys = {}
+  for _, unit in ipairs(list) do
+    if unit.weight then table.insert(keys, unit.key) end
+  end
+  if keys[1] then peers.broadcast("cancel_reservations", { from = core.node(), keys = keys }) end
+end
+
+--- Calls `move(...)`, and then cancels the unit's reservations, even if the move has raised.
+local function with_reservations(unit, move, ...)
+  local ok, result = pcall(move, ...)
+  cancel_reservations { unit }
+  if not ok then error(result, 0) end
+  return result
 end
 
 local function no_node(message) return nil, { code = "no_available_node", message = message } end
@@ -313,6 +331,7 @@ local function request_for(unit, cause, to, purpose)
     name = unit.registration.name,
     id = unit.id,
     with = unit.spec,
+    weight = unit.weight,
     from_node = core.node(),
     cause = cause,
     to = to,
@@ -430,14 +449,11 @@ local function restart_here(unit, request)
   return { kind = "running", pid = result }
 end
 
---- Runs `restart_child` on the node that owns the unit. The selector runs again, so the unit may move. With
---- `request.to`, this is also `dozor move`.
----@param request dozor.coordinator.Request
+---@param unit? dozor.coordinator.Unit
 ---@return dozor.coordinator.Outcome
-function M.restart(request)
+local function restart(unit, request)
   -- There is nothing to stop in two cases: the unit has left this node since the look-up, or another move has
   -- already brought it to the requested node. It is then enough to make sure that the unit runs.
-  local unit = units.find(request)
   local has_arrived = request.progress.was_elsewhere and request.to == core.node()
   if not unit or has_arrived then
     local outcome = units.start(request)
@@ -471,6 +487,15 @@ function M.restart(request)
   return restart_here(unit, request)
 end
 
+--- Runs `restart_child` on the node that owns the unit. The selector runs again, so the unit may move. With
+--- `request.to`, this is also `dozor move`.
+---@param request dozor.coordinator.Request
+---@return dozor.coordinator.Outcome
+function M.restart(request)
+  local unit = units.find(request)
+  return with_reservations(unit, restart, unit, request)
+end
+
 directory.at_holder.restart = M.restart
 
 --- Begins the operation "restart", and waits until the unit can restart on this node without failing a call.
@@ -496,7 +521,8 @@ end
 ---@return dozor.coordinator.MoveResult?
 function M.displace(unit)
   local deadline = core.now() + core.shutdown_timeout_ms
-  return move_unit(unit, { cause = "update", deadline = deadline, leaves = true, must_stop = true })
+  local options = { cause = "update", deadline = deadline, leaves = true, must_stop = true }
+  return with_reservations(unit, move_unit, unit, options)
 end
 
 -- --------------------------------------------------------------------------------------------- many units --
@@ -529,6 +555,7 @@ local function move_units(list, options)
     tasks.wait(done, options.slot_ms or SLOT_MS)
   end, UNITS_AT_ONCE)
   if left > 0 then tasks.wait(all_done) end
+  cancel_reservations(list)
 
   table.sort(moves, function(a, b) return a.path < b.path end)
   return moves

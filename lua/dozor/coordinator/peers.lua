@@ -3,6 +3,7 @@
 --- only in a greeting, and in the first announcement after the supervisor's start or an update.
 
 local core = require "dozor.core"
+local capacity = require "dozor.coordinator.capacity"
 local cluster = require "dozor.cluster"
 local coordinator = require "dozor.routing.coordinator"
 local lease_rules = require "dozor.coordinator.lease"
@@ -23,6 +24,7 @@ local VERIFY_MS = 1000
 ---@field children table<string, dozor.coordinator.ChildInfo>
 ---@field order string[] the ids of the listed children, in start order; not sent to peers
 ---@field is_announced? boolean
+---@field knows_weights? true nil for an older node
 ---@field updated_at? number when an update last gave it a spec, in milliseconds since 1970
 ---@field removed? table<string, true> the ids that updates have removed; not sent to peers
 ---@field template? dozor.coordinator.ChildInfo
@@ -57,6 +59,7 @@ local VERIFY_MS = 1000
 ---@field is_hashed boolean the child's node selector is "hash"
 ---@field needs_nodes boolean|string see `needed_by` in expected_nodes.lua
 ---@field is_temporary boolean
+---@field weight? integer
 ---@field must_be_added? boolean only for a template: its supervisor has `on_demand = false`
 ---@field is_supervisor? boolean
 ---@field has_inline_spec? boolean the child is a supervisor whose spec is part of this one
@@ -206,6 +209,7 @@ function M.learn(profile)
     profile.monitor = known.monitor
   else
     if known then monitors[known.monitor] = nil end
+    capacity.cancel { from = profile.node } -- an earlier coordinator of that node may have left reservations
     profile.monitor = process.monitor(profile.pid)
     monitors[profile.monitor] = profile.node
   end
@@ -221,6 +225,7 @@ function M.on_down(ref)
 
   monitors[ref] = nil
   M.others[node] = nil
+  capacity.cancel { from = node }
   M.notify()
 end
 

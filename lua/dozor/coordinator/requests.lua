@@ -38,6 +38,7 @@ local M = {}
 ---@field to? string the only node that may start the unit
 ---@field from_node? string for a move: the node that the unit leaves; see also `departure_of`
 ---@field cause? dozor.coordinator.MoveCause for a move: why the unit leaves that node
+---@field weight? integer for a move: the room to reserve, if the old node has counted a weight for the unit
 
 ---@class dozor.coordinator.Request: dozor.coordinator.Asked
 ---@field progress dozor.coordinator.Progress the only part of a request that changes
@@ -76,7 +77,7 @@ local M = {}
 ---| "absent" the unit is not running, and the request was not to start it
 ---| "declined" this node cannot run the unit, but another might: `cause`, `load_error` and `expects_room`
 ---| "paused" the unit is waiting for its next restart: `retry_in_ms` and `cause`
----| "unplaced" every node has declined the unit: `retry_in_ms` and `cause`
+---| "unplaced" every node has declined the unit: `retry_in_ms`, `cause` and `full_nodes`
 ---| "retry_now" the record has changed hands, so look it up again; `seen` after a refused claim
 ---| "retry_later" try again when a node or a lease has changed; `cause` if it is known
 ---| "failed" the start has raised `cause`
@@ -96,6 +97,7 @@ local M = {}
 ---@field was_elsewhere? boolean
 ---@field retry_in_ms? number how long the caller should wait before it asks again
 ---@field cause? any why the unit is not running
+---@field full_nodes? string[] the nodes that had no room for the unit's weight
 ---@field is_harmless? boolean the messages that a router drops after this failure do not affect health
 ---@field expects_room? boolean the node is at `max_children`, but a child will probably be idle soon
 ---@field load_error? dozor.Error the behaviour's file does not load; raised if no other node starts the unit

@@ -14,6 +14,7 @@
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
+local cluster = require "dozor.cluster"
 local store = require "dozor.store.client"
 local delivery = require "dozor.coordinator.delivery"
 local directory = require "dozor.coordinator.directory"
@@ -93,7 +94,7 @@ local is_due, is_started = false, false
 local is_purging = {} -- purge function -> true while it is running
 local expected_until = -math.huge
 local starting = {} -- keys whose start is under way
-local backoffs = {} -- key -> { pause_ms, retry_at, cause, source, has_failed }
+local backoffs = {} -- key -> { pause_ms, retry_at, cause, source, has_failed, full_nodes }
 local loads = {} ---@type table<string, dozor.coordinator.Load>
 
 --- The listed units that `start_shared` is still trying to start: key -> { cause }. They may have no record
@@ -127,7 +128,8 @@ local function new_request(source, name, id)
   }
 end
 
-local function back_off(key, cause, source)
+---@param full_nodes? string[] see dozor.coordinator.Outcome
+local function back_off(key, cause, source, full_nodes)
   local before = backoffs[key]
   local pause_ms = before and before.pause_ms or FIRST_PAUSE_MS
   -- `wake` sets `retry_at` to 0 to allow an early attempt. The failure of that attempt does not double the
@@ -137,6 +139,7 @@ local function back_off(key, cause, source)
 
   backoffs[key] = { pause_ms = pause_ms, retry_at = core.now() + pause_ms, cause = cause, source = source }
   backoffs[key].has_failed = before and before.has_failed or delivery.is_own_failure(cause)
+  backoffs[key].full_nodes = full_nodes
   failures.note_start(key, cause)
 end
 
@@ -157,7 +160,7 @@ local function start(key, request, source)
   local ok, outcome = pcall(directory.locate, "start", request) ---@type boolean, table
   if ok and not outcome.retry_in_ms then return end_backoff(key) end
   if not me.registrations[request.name] or me.is_closed then return end
-  if ok then return back_off(key, outcome.cause, source) end
+  if ok then return back_off(key, outcome.cause, source, outcome.full_nodes) end
   if outcome.code ~= "child_not_found" then return back_off(key, outcome, source) end
 
   -- No connected node has the child in its spec. If an update removed the child while the child's node was
@@ -375,9 +378,40 @@ local function run_pass(source)
   return still_failing
 end
 
+--- Returns the free room of each node that has a capacity, as of its last heartbeat.
+local function estimated_room()
+  local room = {}
+  for _, node in ipairs(cluster.nodes()) do
+    local capacity = node.attributes.capacity
+    if type(capacity) == "number" then room[node.id] = capacity - node.load end
+  end
+  return room
+end
+
+--- Ends the backoffs of as many units as now fit on the nodes that had no room for them. A retry of all
+--- pending units would cost a look-up and a placement for each of them, whenever one unit leaves.
+local function retry_where_room_is_free()
+  local waiting = {}
+  for key, backoff in pairs(backoffs) do
+    if backoff.full_nodes and not starting[key] then table.insert(waiting, backoff) end
+  end
+
+  local room = waiting[1] and estimated_room()
+  for _, backoff in ipairs(waiting) do
+    for _, node in ipairs(backoff.full_nodes) do
+      if (room[node] or 0) >= backoff.cause.weight then
+        room[node], backoff.retry_at = room[node] - backoff.cause.weight, 0
+        break
+      end
+    end
+  end
+end
+
 --- Makes one pass. Then forgets the backoff of each unit that the pass did not find, because that unit no
 --- longer needs a start, or another node is now responsible for it.
 local function scan(source)
+  if source == ALWAYS_ON then retry_where_room_is_free() end
+
   local failed_before = util.merge({}, backoffs)
   local still_failing = run_pass(source)
 
@@ -583,8 +617,8 @@ function M.missing()
   return missing
 end
 
---- Returns the children that this node cannot start because no node matches their `where`. If no node matches
---- the `where` of a whole tree, all children of that tree are listed.
+--- Returns the children that this node cannot start because no node matches their `where`, or has room. If no
+--- node matches the `where` of a whole tree, all children of that tree are listed.
 ---@param name string the supervisor's name
 ---@return dozor.ChildRecord[]
 function M.unmatched(name)
@@ -601,6 +635,18 @@ function M.unmatched(name)
     end
   end
   return found
+end
+
+--- Returns the weights of the always-on units that this node cannot start for lack of room, by key.
+---@return table<string, integer>
+function M.without_room()
+  local weights = {}
+  for _, entries in ipairs { M.unstarted, backoffs } do
+    for key, entry in pairs(entries) do
+      weights[key] = errors.unplaced_weight(entry.cause)
+    end
+  end
+  return weights
 end
 
 --- Returns why the unit's last start has failed.

@@ -22,6 +22,7 @@
 local core = require "dozor.core"
 local admission = require "dozor.coordinator.admission"
 local behaviors = require "dozor.runtime.behaviors"
+local capacity = require "dozor.coordinator.capacity"
 local claims = require "dozor.coordinator.claims"
 local store = require "dozor.store.client"
 local core_request = require "dozor.runtime.request"
@@ -59,6 +60,7 @@ local me = peers.me
 ---@field desired_state? dozor.store.DesiredState the record's desired state
 ---@field args? string the record's saved arguments
 ---@field spec? dozor.ChildSpec of a child that was added at run time to a supervisor without a template
+---@field weight? integer what the unit adds to this node's load; nil if it has never had a weight
 ---@field record? dozor.store.Record read for the start, and kept until it is given to the first process
 ---@field is_durable? boolean the process saves its state in the record
 ---@field has_finished? true the last process finished its work by itself, perhaps while it was being stopped
@@ -485,13 +487,19 @@ function M.refusal(request)
 end
 
 --- Like `refusal`, for a unit that is about to move here. If this node is at `max_children`, it tries to put
---- an idle child to sleep, and waits for the result. A rebalance does not make room in this way.
+--- an idle child to sleep, and waits for the result. A rebalance does not make room in this way. Room for the
+--- unit's weight is reserved before that wait, during which the old node may be lost.
 ---@param request dozor.coordinator.Request
 ---@return dozor.Error?
 function M.refusal_of_move(request)
   local refusal = M.refusal(request)
-  if not refusal or refusal.code ~= "overloaded" or request.cause == "rebalance" then return refusal end
-  if not eviction.make_room(request.name) then return refusal end
+  local may_evict = refusal and refusal.code == "overloaded" and request.cause ~= "rebalance"
+  if refusal and not may_evict then return refusal end
+
+  local key = M.key(request.name, request.id)
+  local lack_of_room = request.weight and capacity.reserve(key, request.weight, assert(request.from_node))
+  if lack_of_room then return lack_of_room end
+  if refusal and not eviction.make_room(request.name) then return refusal end
 end
 
 --- Returns the cause of a failed start, if that cause means that another node might succeed.
@@ -685,7 +693,13 @@ local function start_dynamic(unit, request, record)
   if is_needless(request, record) then return { kind = "absent" } end
 
   local with = dynamic_args_or_spec(unit, request)
-  if not unit.registration.template then unit.spec = with end
+  if not unit.registration.template then
+    -- The record may have another spec than the request for which the room was taken.
+    local refusal = capacity.reweigh(unit, capacity.weight_of(unit.registration, unit.id, with))
+    if refusal then return { kind = "declined", cause = refusal } end
+    unit.spec = with
+  end
+
   unit.mode = mode_of(unit, request)
   local failure, pid = submit(unit, request, with)
   if failure then return failure end
@@ -750,14 +764,26 @@ local function run_start(unit, request, started)
 end
 
 --- The operation "set_desired_state", which makes a child always on, and saves the arguments or the spec for
---- its next start. Raises if the share rejects those arguments or that spec. Returns false if the child is
---- gone, or this node has lost the record.
+--- its next start. Raises if the share rejects those arguments or that spec, or if a new weight does not fit.
+--- Returns false if the child is gone, or this node has lost the record.
 local function make_always_on(unit, request)
   if not M.begin_operation(unit, "set_desired_state") then return false end
 
   local with = requests.with_of(request) or { unit.id }
+  local old_weight = unit.weight or 0
+  local weight = unit.spec and capacity.weight_of(unit.registration, unit.id, with) or old_weight
+
+  -- The share may reject the spec, so the unit keeps the larger weight during the call.
+  local refusal = capacity.reweigh(unit, math.max(weight, old_weight))
+  if refusal then
+    M.end_operation(unit)
+    error(refusal, 0)
+  end
+
   local ok, err =
     pcall(call_supervisor, unit, core_request.START_CHILD, { ensure = unit.id, next_with = with })
+  if unit.spec then capacity.reweigh(unit, ok and weight or old_weight) end
+
   local is_saved = false
   if ok then
     if unit.spec then unit.spec = with end
@@ -771,6 +797,18 @@ local function make_always_on(unit, request)
 
   if not ok and not errors.is_gone(err) and err.code ~= "child_not_found" then error(err, 0) end
   return is_saved
+end
+
+--- Counts the weights that an update has given to listed children or to a template, even above the capacity.
+--- A child that the update removes keeps its weight until it has stopped.
+---@param registration dozor.coordinator.Registration
+function M.refresh_weights(registration)
+  for _, unit in claims.each() do
+    local has_place = unit.registration == registration and (unit.operation ~= "change" or unit.weight)
+    if has_place and not unit.spec and (is_listed(unit) or registration.template) then
+      capacity.reweigh(unit, capacity.weight_of(registration, unit.id), true)
+    end
+  end
 end
 
 --- Brings the record of a listed child in line with its spec, if an update has made the child temporary, or
@@ -875,11 +913,16 @@ local function join(unit, request)
   return outcome
 end
 
---- Adds the unit, runs its operation "start", and waits for the outcome.
+--- Adds the unit if its weight fits, runs its operation "start", and waits for the outcome.
 ---@return dozor.coordinator.Outcome
 local function start_new(key, request)
+  local weight = capacity.requested_weight(me.registrations[request.name], request)
+  local refusal = capacity.take(key, weight)
+  if refusal then return { kind = "declined", cause = refusal } end
+
   eviction.note_start(request.name)
   local unit = add(key, request, "start")
+  if weight > 0 then unit.weight = weight end
 
   -- `started` receives the pid of the first process, which is returned even if that process has exited. A
   -- request that needs a live process goes without `started`, and gets the unit's current state instead.

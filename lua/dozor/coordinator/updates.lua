@@ -264,6 +264,7 @@ function M.take(args)
     state.before = nil
     tasks.start(release_removed, state) -- so that any node's undo can start the removed units again
   end
+  if args.fields or restores_old_spec then units.refresh_weights(registration) end
 
   -- Forget the stale units if there is a new spec, because `changes` then lists every process that differs
   -- from that spec. Also forget them when an undo follows an update, or the reverse. The undo of a reload

@@ -65,6 +65,8 @@ local function describe_nodes(replies, silent)
       why = why[record.id],
       attributes = record.attributes,
       processes = value.processes,
+      load = value.load,
+      capacity = value.capacity,
       memory_bytes = value.memory_bytes,
       uptime_ms = value.uptime_ms,
       workers_lost = value.workers_lost,

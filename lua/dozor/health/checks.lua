@@ -41,6 +41,8 @@ M.ALL = {
   { code = "supervisor_failed", severity = "degraded", is_unready = true },
   { code = "node_not_ready", severity = "degraded", is_unready = true },
   { code = "supervisor_conflict", severity = "degraded" },
+  { code = "node_over_capacity", severity = "degraded", is_experimental = true },
+  { code = "capacity_short", severity = "degraded", begins_as_info = true, is_experimental = true },
   { code = "tree_down", severity = "degraded" },
   { code = "children_down", severity = "degraded" },
   { code = "children_forgotten", severity = "degraded" },

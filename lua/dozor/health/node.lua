@@ -202,6 +202,12 @@ local function check_heap(add, node, heap)
   add("heap_near_limit", node, cause, "dozor ps --by memory")
 end
 
+local function check_load(add, node, facts)
+  if not facts.capacity or facts.load <= facts.capacity then return end
+  local cause = ("carries %s of %s"):format(text.number(facts.load), text.number(facts.capacity))
+  add("node_over_capacity", node, cause .. ", and accepts no child with a weight", "dozor nodes")
+end
+
 --- Reports a certificate that expires within RENEWAL_MS. A short-lived one is reported only in the last third
 --- of its lifetime, when it is usually renewed.
 local function check_certificate(add, node, certificate)
@@ -327,6 +333,7 @@ function M.check(add, node, facts)
   check_servers(add, node, facts.servers)
   check_memory(add, node, facts.memory)
   check_heap(add, node, facts.heap)
+  check_load(add, node, facts)
   for _, certificate in ipairs(certificates_of(facts)) do
     check_certificate(add, node, certificate)
   end

@@ -20,7 +20,7 @@ local REMEMBERED_MS = 300000 -- after a longer time between two reports, a probl
 local STATE_OF = { info = "healthy", degraded = "degraded", down = "down" }
 local IS_RESTART = util.set_of { "node_starting", "node_stopping", "node_left" }
 local STOPS_CHILDREN =
-  util.set_of { "supervisor_failed", "supervisor_conflict", "tree_down", "children_down" }
+  util.set_of { "supervisor_failed", "supervisor_conflict", "tree_down", "capacity_short", "children_down" }
 
 ---@class dozor.health.Report also has the totals of `add_up`
 ---@field state "healthy"|"degraded"|"down"

@@ -116,15 +116,53 @@ local function lacks_node(cause) return type(cause) == "table" and cause.code ==
 --- Whether a wait for a node is short enough for a node's restart to explain it.
 local function is_recent(since) return not since or core.wall_ms() - since < AWAITS_NODE_MS end
 
+--- Reports all children that fit on no node in one line, because they have one remedy. During a node's
+--- restart, the problem is only `info`. Returns how many always-on units lack room, by the path of their
+--- supervisor.
+---@param failures dozor.coordinator.Failure[] they include the children that start on demand
+---@return table<string, integer>
+local function check_room(add, replies, notable, failures, restart)
+  local weights, counts = {}, {}
+  for _, reply in ipairs(replies) do
+    util.merge(weights, reply.value.shared.without_room)
+  end
+  for path in pairs(weights) do
+    counts[parent_of(path)] = (counts[parent_of(path)] or 0) + 1
+  end
+  for _, failure in ipairs(failures) do
+    weights[failure.path] = weights[failure.path] or errors.unplaced_weight(failure.cause)
+  end
+
+  local total, example = { count = 0, weight = 0 }, nil
+  for path, weight in pairs(weights) do
+    total.count, total.weight = total.count + 1, total.weight + weight
+    example = example and example < path and example or path
+  end
+  for _, sup in ipairs(notable) do
+    util.add_counts(total, sup.without_room or {})
+    example = example or sup.without_room and sup.path
+  end
+
+  if example then
+    local children = text.plural(total.count, "pending child", "pending children")
+    local cause = ("no room for %s; the missing capacity is %s"):format(children, text.number(total.weight))
+    add("capacity_short", "cluster", cause, command("why", example), nil, restart and true)
+  end
+  return counts
+end
+
 ---@param all dozor.inspect.Shared
-local function check_shared(add, all, is_restarting)
+---@param without_room integer how many of its missing children `check_room` has reported
+local function check_shared(add, all, is_restarting, without_room)
   local first = all.first_missing or { path = all.path }
   local awaits_start = is_restarting and (lacks_node(first.cause) or not first.cause)
   if all.is_tree then return check_tree(add, all, awaits_start) end
 
-  if all.missing > 0 and not awaits_start then
+  local count = all.missing - without_room
+  if count > 0 and not awaits_start then
+    if errors.unplaced_weight(first.cause) then first = { path = all.path } end -- it is not among the others
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
-    local what = ("%s: %s"):format(shared_view.missing_text(all, all.missing), cause)
+    local what = ("%s: %s"):format(shared_view.missing_text({ first_missing = first }, count), cause)
     add("children_down", all.path, what, command("why", first.path))
   end
 end
@@ -329,16 +367,18 @@ function M.check(add, replies, notable, all_shared, restart)
     failing_since[failure.path] = failure.since
   end
 
+  local without_room = check_room(add, replies, notable, failures, restart)
   for _, all in ipairs(all_shared) do
     local first = all.first_missing or {}
-    check_shared(add, all, restart and is_recent(failing_since[first.path]))
+    check_shared(add, all, restart and is_recent(failing_since[first.path]), without_room[all.path] or 0)
     check_stopped_units(add, all, is_remembered)
     if first.cause then is_reported[first.path] = true end
   end
 
   for _, failure in ipairs(failures) do
     local awaits_node = restart and lacks_node(failure.cause) and is_recent(failure.since)
-    if not (is_reported[failure.path] or awaits_node) then check_failing(add, failure) end
+    local is_covered = is_reported[failure.path] or errors.unplaced_weight(failure.cause)
+    if not (is_covered or awaits_node) then check_failing(add, failure) end
   end
 
   for _, key in ipairs(util.sorted_keys(work)) do

@@ -23,6 +23,7 @@ local DEFAULTS = {
   id_conflict = 422,
   overloaded = 503,
   noconnection = 503,
+  no_available_node = 503,
   store_unavailable = 503,
   timeout = 504,
 }
@@ -32,6 +33,7 @@ local INVALID_ID = "%s must have 1 to 255 bytes, and no NUL byte"
 --- These replace dozor's own messages, which name pids, nodes and records.
 local MESSAGES = {
   id_conflict = "the request id was already used for a different request",
+  no_available_node = "no server can take the request; try again later",
   noconnection = "a server was lost, and the request may or may not have taken effect",
   overloaded = "the service is overloaded; try again later",
   store_unavailable = "the database is unavailable; try again later",
@@ -147,6 +149,7 @@ function M.describe(statuses, err, request)
   if has_lost_node and statuses.call_failed == nil then
     err = { code = "noconnection", message = err.message }
   end
+  if errors.unplaced_weight(err.cause) then err = err.cause end -- a call has waited for a child without room
 
   local status = statuses[err.code]
   if not status then return nil end

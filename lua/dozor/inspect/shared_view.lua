@@ -129,6 +129,7 @@ end
 ---@field lease? dozor.coordinator.LeaseStatus
 ---@field registrations table<string, dozor.inspect.RegistrationReport> by the supervisor's name
 ---@field failing? dozor.coordinator.Failure[]
+---@field without_room? table<string, integer> the weights of the always-on units that fit on no node, by path
 ---@field is_complete boolean
 
 ---@class dozor.inspect.RegistrationReport: dozor.coordinator.RegistrationStatus
@@ -171,6 +172,7 @@ function M.report(store_error)
     lease = M.lease(status),
     registrations = status.registrations,
     failing = failing,
+    without_room = status.without_room,
     is_complete = is_complete and (failing ~= nil or store_error ~= nil),
   }
 end
@@ -403,14 +405,14 @@ function M.merge_trees(replies, fold)
   return list, shared
 end
 
---- Returns "pending" if `first_missing` waits for a node that matches its `where`, and otherwise "missing".
----@param all dozor.inspect.Shared
+--- Returns "pending" if `first_missing` waits for room or a matching node, and otherwise "missing".
+---@param all { first_missing: { cause: any }? }
 function M.missing_status(all)
   return all.first_missing and errors.is_unmatched(all.first_missing.cause) and "pending" or "missing"
 end
 
 --- Returns "3 missing" or "3 pending".
----@param all dozor.inspect.Shared
+---@param all { first_missing: { cause: any }? }
 function M.missing_text(all, count) return text.number(count) .. " " .. M.missing_status(all) end
 
 --- Returns "12 sleeping" or "at least 950 sleeping", or nil if the count is zero.

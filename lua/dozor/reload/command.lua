@@ -6,6 +6,7 @@
 --- one process on each node (node.lua).
 
 local core = require "dozor.core"
+local forecast = require "dozor.reload.forecast"
 local reload_checks = require "dozor.reload.checks"
 local find = require "dozor.inspect.find"
 local handover = require "dozor.planned.handover"
@@ -326,6 +327,7 @@ local function make_plan(reload, readings)
   reload_checks.refuse_unconfigured_shares(all_steps, function(...) return read_all(reload, ...) end)
   refuse_removed_files(readings, steps, outdated)
 
+  util.append(reload.plan.notes, forecast.predict(steps))
   plans.add_steps(reload.plan, steps, outdated)
   note_losses(reload.plan, steps)
   note_untried(reload.plan, readings, steps, nodes.concat_replies(listings))

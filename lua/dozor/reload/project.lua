@@ -561,6 +561,11 @@ local function starts_of(path, spec)
       if expected_nodes.allows(child.node_selector or spec.node_selector, node) then change.pending = nil end
     end
     if type(change.behavior) ~= "string" then change.behavior = nil end
+    if child.weight then
+      local selector = child.node_selector or spec.node_selector
+      change.weight, change.old_weight, change.selector =
+        child.weight, 0, type(selector) == "table" and selector or nil
+    end
     changes[#changes + 1] = change
   end
   return changes
@@ -573,6 +578,7 @@ local function stops_of(path, root)
       local change, spec = change_of("stop", path, child.id), child.spec or {}
       change.node, change.behavior = child.pid and child.node_id, spec.behavior
       change.is_job = child.pid and spec.restart == "temporary" or nil
+      change.weight, change.old_weight = spec.weight and 0, spec.weight
       changes[#changes + 1] = change
     end
   end

@@ -43,6 +43,7 @@ local function child_info(spec, child, found)
   local selector = child.node_selector or spec.node_selector or "hash"
   local info = { is_hashed = selector == "hash", is_temporary = child.restart == "temporary" }
   info.needs_nodes = expected_nodes.needed_by(selector)
+  info.weight = child.weight
 
   local name = child.behavior
   if type(name) ~= "string" then
@@ -297,6 +298,7 @@ function M.start_shared(given, spec_name, configured)
   registration.supervisor = supervisor
   registration.has_shared_store = store.shared()
   registration.since = core.wall_ms()
+  registration.knows_weights = true
   registration.start_deadline = start_deadline
   local limit = start_deadline and expected_nodes.placement_deadline(start_deadline) or waits_until
   registration.waits_until = limit or math.huge
@@ -344,9 +346,9 @@ local function call_each(shared, code, value)
   return call_supervisors(shared, function(supervisor) return core_request.call(supervisor, code, value) end)
 end
 
---- Returns the children that are pending because no node has the attributes that the child or its tree
---- requires. These children are in no share yet, so this function asks the coordinators that are trying to
---- start them.
+--- Returns the children that are pending because no node has room, or the attributes that the child or its
+--- tree requires. These children are in no share yet, so this function asks the coordinators that are trying
+--- to start them.
 ---@return table<string, dozor.ChildRecord> by_id
 ---@return dozor.ChildRecord[] list for a tree, in start order
 function M.pending_children(shared)

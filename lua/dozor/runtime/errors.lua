@@ -36,10 +36,18 @@ function M.as_refusal(err)
   return util.merge({ message = (code:gsub("_", " ")) }, err)
 end
 
---- Whether the cause of a failed placement is that no node matches a `where`. Such a child is pending.
+--- Whether the cause of a failed placement is that no node matches a `where`, or has room. Such a child is
+--- pending.
 ---@param cause any
 ---@return boolean
 function M.is_unmatched(cause) return type(cause) == "table" and cause.unmatched == true end
+
+--- If the cause of a failed placement is that a node has no room for the child, returns the child's weight.
+---@param cause any
+---@return integer?
+function M.unplaced_weight(cause)
+  return type(cause) == "table" and cause.code == "no_available_node" and cause.weight or nil
+end
 
 local GONE = util.set_of { "noproc", "call_failed", "noconnection", "supervisor_not_found" }
 

@@ -171,6 +171,32 @@ row("node-failover", { n = 10000, has_peer = true, config = own(WORKER .. SPREAD
   end)
 end)
 
+-- Weights
+
+--- Each node has room for 60 % of the children, so the loss of one leaves 40 % pending.
+local WEIGHTED = 'child_template = { behavior = "worker", weight = 5 }, node_selector = "least_loaded"'
+local CAPACITY = ', cluster = { attributes = { capacity = 3 * os.getenv "SIZE" } }'
+
+--- A list is expensive, but the statistics of a shared supervisor lack its pending children.
+local function pending_count()
+  return supervisor.stats("top").children_by_status.pending or #supervisor.children("top", { status = "pending" })
+end
+
+local function fail_over_without_room(n)
+  nodes.start_peer()
+  parallel(n, start_child)
+  local fitting = math.floor(3 * n / 5)
+
+  measure(function()
+    nodes.kill_peer()
+    wait_until(function() return count_on(dozor.node()) == fitting end, "the failover")
+    wait_until(function() return pending_count() == n - fitting end, "the others")
+  end)
+end
+
+row("weights-pending", { n = 10000, has_peer = true, config = own(WEIGHTED) .. CAPACITY }, fail_over_without_room)
+row("weights-shared", { n = 2500, has_peer = true, config = shared(WEIGHTED) .. CAPACITY }, fail_over_without_room)
+
 -- Groups
 
 local function wait_for_members(n)

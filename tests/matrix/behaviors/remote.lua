@@ -6,6 +6,7 @@ local spawn = require "dozor.runtime.spawn"
 local WORKERS = { plain = true, durable = true, saving = true, checkpointed = true, native = true, sibling = true }
 
 local actions = { call = dozor.call, cast = dozor.cast, shutdown = dozor.shutdown, start = dozor.supervisor.start, update = dozor.supervisor.update }
+actions.load = core.load
 
 --- Reaches every process, including any that its supervisor has lost track of. Returns their number.
 function actions.census()

@@ -1,5 +1,6 @@
 --- The promises under State and Failover in docs/look-up/guarantees.md, with a different mix of features and limits for each seed.
 --- Run it with --swarm --nodes 3 --time-ms 20000 --calm-ms 40000. swarm/mix.lua chooses the features, and --trace prints them.
+--- unequal.lua runs it on nodes that have capacities.
 --- A node has 1 + seed % 4 connections for records.
 --- The children and the clients check most promises while they run. This file checks the rest after the cluster has settled.
 
@@ -14,6 +15,7 @@ local store = require "dozor.store.client"
 local test = require "dozor.test"
 local util = require "dozor.runtime.util"
 local verdict = require "verdict"
+local weights = require "swarm.weights"
 
 local remembered = dozor.sim.remembered
 
@@ -135,6 +137,7 @@ local function check_node()
   expect(clients.running == 0, "a call has no outcome", "a client still waits")
   for stream, number in pairs(clients.sent) do expect(remembered()["done " .. stream] == number, "a cast is lost", stream) end
   clients.check_invariants()
+  if mix.weights then weights.check_node() end
   for _, pid in ipairs(dozor.processes()) do
     if (dozor.info(pid) or {}).behavior == "witness" then -- a duplicate owner would detect the conflict in its turn
       expect(pcall(dozor.call, pid, {}) or not dozor.alive(pid), "a child lives and does not reply", pid)
@@ -161,6 +164,7 @@ if mix.max_children then test.expect_crash "the step 'add' of the workflow" end
 clocks.set()
 clocks.read_from_store() -- the child of an ordinary supervisor can set an alarm before its node has a lease
 specs.start()
+if mix.weights then weights.start() end
 clients.start()
 check_once("this node has recovered", check_node)
 if dozor.node():find "^n1@" then check_once("the cluster has recovered", check_cluster) end

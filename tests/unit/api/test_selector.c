@@ -9,6 +9,7 @@ struct asked {
     enum mode mode;
     int times;
     size_t size;
+    uint64_t weight;
     char child_id[64];
     char nodes[1024];
 };
@@ -68,6 +69,32 @@ static void selector_is_called_once_per_start_with_the_nodes_and_the_child(void 
     assert_string_equal(asked.child_id, "the child");
     expect_text(asked.nodes, "id = \"local@127.0.0.1:0\"");
     assert_true(asked.size >= NODE_ID_MAX);
+}
+
+static int choose_by_weight(void *ctx, const dz_reader *nodes, const char *child_id, uint64_t weight,
+                            char *out, size_t size)
+{
+    ((struct asked *)ctx)->weight = weight;
+    return choose(ctx, nodes, child_id, out, size);
+}
+
+static void weighted_selector_gets_the_weight_and_the_loads(void **state)
+{
+    static const char weighted[] =
+        "{ children = {"
+        "{ id = \"a\", behavior = \"recorder\", weight = 3, node_selector = \"mine\" },"
+        "{ id = \"b\", behavior = \"recorder\", weight = 7, node_selector = \"fill\" } } }";
+    struct hosted *f = *state;
+    dz_process sup;
+    assert_int_equal(dz_host_register_weighted_selector(f->host, "fill", choose_by_weight, &asked), 0);
+    assert_int_equal(dz_host_register_weighted_selector(f->host, "mine", choose_by_weight, &asked),
+                     ERR_EXIST);
+    assert_int_equal(dz_host_register_weighted_selector(f->host, "none", NULL, NULL), ERR_ARGUMENT);
+
+    assert_int_equal(hosted_supervise(f, weighted, &sup), 0);
+    assert_int_equal(asked.times, 2);
+    assert_int_equal(asked.weight, 7);
+    expect_text(asked.nodes, "load = 3");
 }
 
 /* The error's cause describes the problem, and the host keeps running. */
@@ -197,6 +224,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(selector_is_called_once_per_start_with_the_nodes_and_the_child),
+        TEST(weighted_selector_gets_the_weight_and_the_loads),
         TEST(invalid_selector_results_fail_with_no_available_node),
         TEST(blocking_selector_delays_no_other_process),
         TEST(unregistered_selector_name_is_an_error),

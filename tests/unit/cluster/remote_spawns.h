@@ -8,6 +8,7 @@
 
 /* The parameters of a spawn request. */
 struct spawn_options {
+    uint32_t weight;
     const char *path;
     uint64_t epoch[3];
     int depth;
@@ -40,6 +41,7 @@ static inline struct pid spawn(struct world *w, struct actor *a, int to, const s
         s.epoch = (struct str){epoch, pack_epoch(options, epoch)};
     }
     s.flags = options->own_worker ? SPAWN_OWN_WORKER : 0;
+    s.weight = options->weight;
     if (options->hashed)
         s.hash = (struct str){hash, sizeof hash};
     struct msg *m = spawn_pack(&h->runtime.rt.nodes, &s);

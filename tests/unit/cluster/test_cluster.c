@@ -230,10 +230,10 @@ static void node_records_have_all_fields(void **state)
     cluster_node(w.hosts[0].cluster, &b, w.hosts[1].id, strlen(w.hosts[1].id));
     assert_int_equal(build_done(&b), 0);
     term_print(buf.data, buf.len, text, sizeof text);
-    assert_string_equal(text,
-                        "{id = \"b@127.0.0.1:4001\", name = \"b\", host = \"127.0.0.1\", port = 4001, "
-                        "status = \"up\", process_count = 0, uptime_ms = 1050, last_heartbeat_at = 2000, "
-                        "incarnation = 1000, attributes = {}}");
+    assert_string_equal(
+        text, "{id = \"b@127.0.0.1:4001\", name = \"b\", host = \"127.0.0.1\", port = 4001, "
+              "status = \"up\", process_count = 0, load = 0, uptime_ms = 1050, last_heartbeat_at = 2000, "
+              "incarnation = 1000, attributes = {}}");
     buf_clear(&buf);
     cluster_node(w.hosts[0].cluster, &b, "x@h:1", 5);
     term_print(buf.data, buf.len, text, sizeof text);

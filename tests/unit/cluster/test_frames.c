@@ -10,7 +10,7 @@ static void a_control_frame_is_a_byte_and_a_term(void **state)
     size_t len;
     (void)state;
     begin(&r);
-    assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
+    assert_int_equal(routes_open(&r.routes, r.b, 5, NET_VERSION_NEWEST), 0);
     frame_begin(&f, CLUSTER_CANCEL);
     build_array(&f.build, 2);
     build_cstring(&f.build, "name");
@@ -34,8 +34,8 @@ static void broadcast_skips_one_peer_and_a_dropped_frame_is_not_sent(void **stat
     struct recorded_routes r;
     struct frame_out f;
     begin(&r);
-    assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
-    assert_int_equal(routes_open(&r.routes, r.c, 6), 0);
+    assert_int_equal(routes_open(&r.routes, r.b, 5, NET_VERSION_NEWEST), 0);
+    assert_int_equal(routes_open(&r.routes, r.c, 6, NET_VERSION_NEWEST), 0);
     frame_begin(&f, CLUSTER_CANCEL);
     build_nil(&f.build);
     frame_broadcast(&f, &r.routes, 6);
@@ -53,7 +53,7 @@ static void failed_send_returns_the_error_without_leaks(void **state)
     struct recorded_routes r;
     struct frame_out f;
     begin(&r);
-    assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
+    assert_int_equal(routes_open(&r.routes, r.b, 5, NET_VERSION_NEWEST), 0);
     r.transport.answer = ERR_OVERLOADED;
     frame_begin(&f, CLUSTER_CANCEL);
     build_nil(&f.build);

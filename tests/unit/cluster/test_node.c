@@ -53,9 +53,9 @@ static void down_node_reports_zero_load(void **state)
     build_init(&b, &buf);
     node_build(n, &b, 400, 1000);
     term_print(buf.data, buf.len, text, sizeof text);
-    assert_string_equal(
-        text, "{id = \"a@h:1\", name = \"a\", host = \"h\", port = 1, status = \"down\", process_count = 0, "
-              "uptime_ms = 0, last_heartbeat_at = 700, incarnation = 5, attributes = {}}");
+    assert_string_equal(text, "{id = \"a@h:1\", name = \"a\", host = \"h\", port = 1, status = \"down\", "
+                              "process_count = 0, load = 0, "
+                              "uptime_ms = 0, last_heartbeat_at = 700, incarnation = 5, attributes = {}}");
     buf_fini(&buf);
     node_delete(n);
 }

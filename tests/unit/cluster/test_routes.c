@@ -9,7 +9,7 @@ static void route_is_found_by_node_id_and_by_every_host_number(void **state)
     begin(&r);
     uint32_t named = atomic_load(&nodes_get(&r.nodes, r.b)->named);
     assert_int_equal(routes_get(&r.routes, r.b), 0);
-    assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
+    assert_int_equal(routes_open(&r.routes, r.b, 5, NET_VERSION_NEWEST), 0);
     assert_int_equal(routes_get(&r.routes, r.b), 5);
     assert_int_equal(routes_get(&r.routes, named), 5);
     assert_int_equal(routes_find(&r.routes, "b@h:2", 5, &found), 0);
@@ -28,8 +28,8 @@ static void end_of_an_older_incarnation_does_not_close_the_new_route(void **stat
     (void)state;
     begin(&r);
     assert_int_equal(nodes_learn(&r.nodes, 9, "b@h:2", 5, &newer), 0);
-    assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
-    assert_int_equal(routes_open(&r.routes, newer, 6), 0);
+    assert_int_equal(routes_open(&r.routes, r.b, 5, NET_VERSION_NEWEST), 0);
+    assert_int_equal(routes_open(&r.routes, newer, 6, NET_VERSION_NEWEST), 0);
     routes_close(&r.routes, r.b);
     assert_int_equal(routes_find(&r.routes, "b@h:2", 5, &found), 0);
     assert_int_equal(found, newer);
@@ -43,8 +43,8 @@ static void a_broadcast_reaches_every_route_but_one(void **state)
     uint32_t count;
     (void)state;
     begin(&r);
-    assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
-    assert_int_equal(routes_open(&r.routes, r.c, 6), 0);
+    assert_int_equal(routes_open(&r.routes, r.b, 5, NET_VERSION_NEWEST), 0);
+    assert_int_equal(routes_open(&r.routes, r.c, 6, NET_VERSION_NEWEST), 0);
     routes_broadcast(&r.routes, 5, 0, "xy", 2);
     assert_string_equal(r.transport.text, "6/0/2!;");
     assert_int_equal(routes_list(&r.routes, &peers, &count), 0);
@@ -59,8 +59,8 @@ static void each_route_that_missed_a_broadcast_is_reported_once(void **state)
     struct recorded_routes r;
     (void)state;
     begin(&r);
-    assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
-    assert_int_equal(routes_open(&r.routes, r.c, 6), 0);
+    assert_int_equal(routes_open(&r.routes, r.b, 5, NET_VERSION_NEWEST), 0);
+    assert_int_equal(routes_open(&r.routes, r.c, 6, NET_VERSION_NEWEST), 0);
     r.transport.answer = ERR_NOMEM;
     routes_broadcast(&r.routes, 0, 0, "xy", 2);
     uint64_t first = routes_take_overrun(&r.routes);
@@ -77,7 +77,7 @@ static void without_a_transport_nothing_is_sent(void **state)
     struct recorded_routes r;
     (void)state;
     begin(&r);
-    assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
+    assert_int_equal(routes_open(&r.routes, r.b, 5, NET_VERSION_NEWEST), 0);
     assert_int_equal(routes_send(&r.routes, 0, 1, "x", 1, 0), ERR_NOCONNECTION);
     routes_attach(&r.routes, NULL);
     assert_int_equal(routes_send(&r.routes, 5, 1, "x", 1, 0), ERR_NOCONNECTION);
@@ -124,7 +124,7 @@ static void batch_of_a_thread_in_a_long_turn_is_flushed_by_the_timer(void **stat
     struct recorded_routes r;
     (void)state;
     begin(&r);
-    assert_int_equal(routes_open(&r.routes, r.b, 5), 0);
+    assert_int_equal(routes_open(&r.routes, r.b, 5, NET_VERSION_NEWEST), 0);
     list_init(&t.runq);
     assert_true(routes_next(&r.routes) == TIME_FOREVER);
     assert_int_equal(gather(&r, &t, 5, "x"), 0);

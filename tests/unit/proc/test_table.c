@@ -259,6 +259,98 @@ static void branch_returns_the_child_that_is_an_ancestor_of_a_process(void **sta
     table_fini(&t);
 }
 
+/* --- weights --- */
+
+static struct pid reserve_pid(struct table *t)
+{
+    struct slot *slot;
+    struct pid pid;
+    assert_int_equal(table_reserve(t, 2, RANK_USER, 0, &slot, &pid), 0);
+    return pid;
+}
+
+static void release_pid(struct table *t, struct pid pid)
+{
+    table_release(t, table_find(t, pid));
+}
+
+static void init_with_capacity(struct table *t, int64_t capacity)
+{
+    table_init(t);
+    atomic_store(&t->capacity, capacity);
+}
+
+static void processes_and_the_coordinator_share_one_capacity(void **)
+{
+    struct table t;
+    init_with_capacity(&t, 10);
+    struct pid first = reserve_pid(&t), second = reserve_pid(&t);
+    assert_true(table_set_weight(&t, first, 6, true));
+    assert_true(table_add_weight(&t, 3, true));
+    assert_false(table_set_weight(&t, second, 2, true));
+    assert_false(table_add_weight(&t, 2, true));
+    assert_int_equal(table_weights(&t), 9);
+
+    release_pid(&t, second);
+    assert_int_equal(table_weights(&t), 9);
+    release_pid(&t, first);
+    assert_int_equal(table_weights(&t), 3);
+
+    assert_true(table_set_weight(&t, first, 5, true)); /* a dead process gets no weight */
+    assert_int_equal(table_weights(&t), 3);
+    table_fini(&t);
+}
+
+static void forced_weight_may_exceed_the_capacity_and_shrink_again(void **)
+{
+    struct table t;
+    init_with_capacity(&t, 10);
+    struct pid pid = reserve_pid(&t);
+    assert_true(table_set_weight(&t, pid, 30, false));
+    assert_false(table_weight_fits(&t, 1));
+    assert_true(table_weight_fits(&t, 0));
+
+    assert_true(table_set_weight(&t, pid, 20, true));
+    assert_int_equal(table_weights(&t), 20);
+    table_fini(&t);
+}
+
+static void successor_keeps_the_weight_after_its_relay_has_ended(void **)
+{
+    struct table t;
+    init_with_capacity(&t, 5);
+    struct pid relay = reserve_pid(&t), successor = reserve_pid(&t);
+    assert_true(table_set_weight(&t, relay, 5, true));
+    table_pass_weight(&t, relay, successor);
+    release_pid(&t, relay);
+    assert_int_equal(table_weights(&t), 5);
+
+    release_pid(&t, successor);
+    assert_int_equal(table_weights(&t), 0);
+    table_fini(&t);
+}
+
+static void *fill_up(void *table)
+{
+    while (table_add_weight(table, 3, true)) {
+    }
+    return nullptr;
+}
+
+static void concurrent_starts_never_exceed_the_capacity(void **)
+{
+    struct table t;
+    pthread_t threads[4];
+    init_with_capacity(&t, 100000);
+    for (size_t i = 0; i < 4; i++)
+        assert_int_equal(pthread_create(&threads[i], nullptr, fill_up, &t), 0);
+    for (size_t i = 0; i < 4; i++)
+        pthread_join(threads[i], nullptr);
+
+    assert_int_equal(table_weights(&t), 99999);
+    table_fini(&t);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -274,6 +366,10 @@ int main(void)
         cmocka_unit_test(branch_returns_the_child_that_is_an_ancestor_of_a_process),
         cmocka_unit_test(adopting_a_dead_process_does_not_affect_its_successor),
         cmocka_unit_test(threads_reserve_and_release_concurrently),
+        cmocka_unit_test(processes_and_the_coordinator_share_one_capacity),
+        cmocka_unit_test(forced_weight_may_exceed_the_capacity_and_shrink_again),
+        cmocka_unit_test(successor_keeps_the_weight_after_its_relay_has_ended),
+        cmocka_unit_test(concurrent_starts_never_exceed_the_capacity),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

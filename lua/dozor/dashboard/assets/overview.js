@@ -35,6 +35,16 @@ const WORDS = { up: 'up', suspect: 'suspect', draining: 'draining', silent: 'not
 
 const LEASES = { valid: 'lease valid', lapsed: 'lease not renewed', waiting: 'waiting for a lease' }
 
+/** How full a node is. Nothing is shown while the cluster uses no weights. */
+function loadBar({ load, capacity }) {
+  if (load === undefined || !list(state.now.nodes).some(node => node.load > 0)) return false
+  if (capacity === undefined) return h('p', { class: 'load' }, `load ${number(load)}, no limit`)
+
+  const label = `load ${number(load)} of ${number(capacity)}`, fill = load > 0 ? Math.min(1, load / capacity) : 0
+  return h('p', { class: `load ${load > capacity ? 'over' : ''}` },
+    h('span', { class: 'bar', role: 'img', 'aria-label': label }, h('span', { style: { 'flex-grow': fill } })), label)
+}
+
 function nodeCard(node) {
   const gone = node.status === 'lost'
   const facts = gone
@@ -47,7 +57,7 @@ function nodeCard(node) {
     .map(([name, value]) => h('span', { class: 'attribute' }, `${name}=${typeof value === 'object' ? JSON.stringify(value) : value}`))
   return h('li', { key: node.id, class: `node ${gone ? 'gone' : node.status === 'silent' ? 'silent' : ''}` },
     h('h3', {}, nodeMark(node.id), h('span', { title: node.id }, node.name), attributes, h('span', { class: 'state' }, sign(node.status), WORDS[node.status] || node.status)),
-    facts)
+    facts, loadBar(node))
 }
 
 // ------------------------------------------------------------------------------------------------------------ supervisors --

@@ -152,13 +152,18 @@ end
 ---@field uptime_ms number
 ---@field version string
 ---@field lease? dozor.coordinator.LeaseStatus
+---@field load? integer nil from an older node
+---@field capacity? integer
 ---@field lost dozor.inspect.Loss[]
 
 --- Returns this node's data for `dozor nodes`.
 ---@return dozor.inspect.NodeInfo
 function M.node()
   local host = core_request.call(core.system(), core_request.STATS_HOST)
+  local load, capacity = core.load()
   return {
+    load = load,
+    capacity = capacity,
     os_pid = uv.os_getpid(),
     processes = host.processes,
     memory_bytes = host.memory_bytes,
@@ -169,6 +174,13 @@ function M.node()
   }
 end
 
+--- Returns the sum of the weights on this node, and its limit.
+---@return { load: integer, capacity: integer? }
+function M.load()
+  local load, capacity = core.load()
+  return { load = load, capacity = capacity }
+end
+
 ---@class dozor.inspect.Metric
 ---@field name string
 ---@field type string
@@ -177,6 +189,8 @@ end
 ---@field buckets? number[]
 ---@field dropped? integer
 ---@field series { labels: string[], cells: number[] }[]
+
+local has_had_load = false -- then the gauge exists, and must also show a load of 0
 
 --- Returns the metrics of the servers, the store and the program. Only a shared store's lease can expire.
 ---@return dozor.inspect.Metric[]
@@ -190,6 +204,17 @@ function M.metrics()
       help = "Time until this node's lease expires, unless it is renewed."
       metrics.define("gauge", "dozor_store_lease_left_seconds", { help = help }):set(left_ms / 1000)
     end
+  end
+
+  local load, capacity = core.load()
+  if load > 0 or capacity or has_had_load then
+    has_had_load = true
+    metrics
+      .define("gauge", "dozor_node_load", { help = "The sum of the weights of this node's children." })
+      :set(load)
+  end
+  if capacity then
+    metrics.define("gauge", "dozor_node_capacity", { help = "The limit of dozor_node_load." }):set(capacity)
   end
 
   return metrics.read()

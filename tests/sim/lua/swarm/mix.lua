@@ -18,7 +18,7 @@ local FEATURES = {
   "new_child", "changed_strategy", "old_code",
   "enqueue", "failing_message", "message_backlog", "outside_message", "deadline", "forget", "workflow",
   "reference", "long_poll", "refused_message", "expired_ids", "handover", "repeated_work",
-  "short_job", "stopped_supervisor", "checkpoints",
+  "short_job", "stopped_supervisor", "checkpoints", "weights",
 }
 local PERCENT = 35 -- the percentage of seeds that enable a given feature
 

@@ -75,6 +75,7 @@ static void each_field_either_restarts_the_child_or_applies(void **state)
     EXPECT(w, ONE(", start_timeout_ms = 1, shutdown_timeout_ms = 1"),
            "apply a start_timeout_ms shutdown_timeout_ms; ");
     EXPECT(w, ONE(", node_selector = \"hash\""), "apply a node_selector; ");
+    EXPECT(w, ONE(", weight = 3"), "apply a weight; ");
     EXPECT(w, ONE(", args = {}, own_worker = false"), "apply a args own_worker; ");
 
     EXPECT(w,

@@ -1,0 +1,102 @@
+--- capacity.lua - adds the weights of this node's units to the node's load (core/proc/table.h).
+---
+--- Each node decides for itself whether a unit fits, so placements from several nodes at once cannot exceed a
+--- capacity. A unit has its room from before its claim until after its release, and so keeps it across
+--- restarts.
+---
+--- A node that agrees to a move *reserves* the room. Otherwise it would agree to all the moves of a drain,
+--- and the units that do not fit would learn that only after they have been stopped.
+
+local core = require "dozor.core"
+local requests = require "dozor.coordinator.requests"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local MAX_WEIGHT = 1e9 -- as in core/proc/table.h
+
+local reservations = {} ---@type table<string, { weight: integer, from: string }> by the unit's key
+
+--- Returns the weight of a listed child, of a template, or in the spec `with` of a dynamic child. The share
+--- has not validated that spec yet, so an invalid weight counts as 0.
+---@param registration dozor.coordinator.Registration
+---@param id string|false
+---@param with? any[]|dozor.ChildSpec
+---@return integer
+function M.weight_of(registration, id, with)
+  local child = id and (registration.children[id] or registration.template or with) --[[@as table?]]
+  local weight = type(child) == "table" and child.weight
+  return weight and util.is_integer(weight, 0, MAX_WEIGHT) and weight or 0
+end
+
+--- Like `weight_of`, for the unit that a request names.
+---@param registration dozor.coordinator.Registration
+---@param request dozor.coordinator.Request
+---@return integer
+function M.requested_weight(registration, request)
+  return M.weight_of(registration, request.id, requests.with_of(request))
+end
+
+--- Replaces `counted` in the node's load with `weight`, or returns why that does not fit.
+---@return dozor.Error?
+local function recount(counted, weight)
+  local refusal = weight ~= counted and core.add_load(weight - counted, weight)
+  if not refusal then return nil end
+
+  local err = core.unpack(refusal)
+  err.declined, err.unmatched = nil, true -- so that the child is reported as pending
+  return err
+end
+
+--- Takes the room for a unit that is about to be added, using its reservation if it has one. Returns why the
+--- unit does not fit, or nil. The caller must then store the weight in the unit, whose removal frees the
+--- room.
+---@param key string
+---@param weight integer
+---@return dozor.Error?
+function M.take(key, weight)
+  local reservation = reservations[key]
+  local refusal = recount(reservation and reservation.weight or 0, weight)
+  if reservation and not refusal then reservations[key] = nil end
+  return refusal
+end
+
+--- Gives a unit another weight. Returns why that does not fit, unless `is_forced` is true.
+---@param unit dozor.coordinator.Unit
+---@param weight integer
+---@param is_forced? boolean
+---@return dozor.Error?
+function M.reweigh(unit, weight, is_forced)
+  local counted = unit.weight or 0
+  if weight == counted or unit.state == "gone" then return nil end
+
+  local refusal
+  if is_forced then
+    core.add_load(weight - counted)
+  else
+    refusal = recount(counted, weight)
+  end
+  if not refusal then unit.weight = weight end
+  return refusal
+end
+
+--- Keeps room for a unit until it starts here, or `cancel` is called. Returns why it does not fit, or nil.
+---@param key string
+---@param weight integer
+---@param from string the node that the unit leaves
+---@return dozor.Error?
+function M.reserve(key, weight, from)
+  local refusal = M.take(key, weight)
+  if not refusal then reservations[key] = { weight = weight, from = from } end
+  return refusal
+end
+
+--- Frees the room that is reserved for moves from a node.
+---@param moves { from: string, keys: string[]? } without `keys`, all moves from that node
+function M.cancel(moves)
+  for _, key in ipairs(moves.keys or util.sorted_keys(reservations)) do
+    if reservations[key] and reservations[key].from == moves.from then M.take(key, 0) end
+  end
+end
+
+return M

@@ -1,0 +1,34 @@
+--- loads.lua - the loads of all nodes, for a command that plans several moves or starts.
+---
+--- A node reserves no room for a child of an ordinary supervisor, and none for a plan. It would agree to each
+--- child of a drain alone, so the command itself must count the children that it has assigned to each node.
+
+local cluster = require "dozor.cluster"
+local nodes = require "dozor.control.nodes"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+---@class dozor.inspect.Load: dozor.NodeRecord
+---@field capacity? integer
+---@field room number the capacity minus the load, or infinite; the planner changes it
+
+--- Asks the nodes for their loads, because the load in a node's record is only an estimate. An older node, or
+--- one that does not reply, has no room.
+---@return table<string, dozor.inspect.Load> by node id
+function M.read()
+  local loads = {}
+  for _, node in ipairs(cluster.nodes()) do
+    loads[node.id] = util.merge(node, { room = 0 })
+  end
+
+  for _, reply in ipairs((nodes.query "load")) do
+    local node, found = loads[reply.node], reply.value
+    if node then
+      node.capacity, node.room = found.capacity, (found.capacity or math.huge) - found.load
+    end
+  end
+  return loads
+end
+
+return M

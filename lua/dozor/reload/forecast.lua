@@ -1,0 +1,86 @@
+--- forecast.lua - predicts what a reload's weights will do: which new children find no room, and which nodes
+--- end up above their capacity. It is only a prediction, because no selector runs.
+
+local expected_nodes = require "dozor.routing.expected_nodes"
+local loads = require "dozor.inspect.loads"
+local text = require "dozor.control.text"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+local ABOVE = "%s will carry %s of %s, because a new weight moves no child"
+
+--- Counts the change of a running child, or of a template, on the nodes that run its children.
+---@param nodes table<string, dozor.inspect.Load>
+---@param change dozor.planned.Change
+local function count_running(nodes, change)
+  local leaves = change.action == "stop" or change.moves
+  local added = (leaves and 0 or change.weight) - change.old_weight
+  for id, count in pairs(change.by_node or { [change.node or ""] = 1 }) do
+    if nodes[id] then nodes[id].room = nodes[id].room - added * count end
+  end
+end
+
+--- Counts a child on the allowed node with the most room. Returns why the child will be pending if it does
+--- not fit.
+---@param nodes dozor.inspect.Load[]
+---@param change dozor.planned.Change
+---@return string?
+local function place(nodes, change)
+  local best
+  for _, node in ipairs(nodes) do
+    local is_allowed = node.status == "up" and expected_nodes.allows(change.selector, node)
+    if is_allowed and (not best or node.room > best.room) then best = node end
+  end
+
+  if not best then return nil end -- that is not a matter of room
+  if best.room < change.weight then return ("no room for the weight %d"):format(change.weight) end
+  best.room = best.room - change.weight
+end
+
+--- Sets `pending` in the changes whose children will not fit. Returns a note for each node that will be above
+--- its capacity.
+---@param steps dozor.reload.Step[] of all nodes
+---@return string[]
+function M.predict(steps)
+  local weighted = {}
+  for _, step in ipairs(steps) do
+    for _, change in ipairs(step.changes) do
+      if change.weight then table.insert(weighted, change) end
+    end
+  end
+  if not weighted[1] then return {} end
+
+  local by_id = loads.read()
+  for _, change in ipairs(weighted) do
+    count_running(by_id, change)
+  end
+
+  -- Each node of a shared supervisor reports the same start.
+  local function path_if_placed(change)
+    return (change.action == "start" or change.moves)
+      and change.weight > 0
+      and not change.pending
+      and change.path
+  end
+  local nodes = util.sorted_values(by_id, "id")
+  for _, same in ipairs(util.group_by(weighted, path_if_placed)) do
+    local pending = place(nodes, same[1])
+    for _, change in ipairs(same) do
+      change.pending = pending
+    end
+  end
+
+  local notes = {}
+  for _, node in ipairs(nodes) do
+    if node.room < 0 and node.capacity then
+      table.insert(
+        notes,
+        ABOVE:format(node.name, text.number(node.capacity - node.room), text.number(node.capacity))
+      )
+    end
+  end
+  return notes
+end
+
+return M

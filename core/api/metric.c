@@ -11,6 +11,7 @@
 #include "base/ascii.h"
 #include "base/err.h"
 #include "base/metrics.h"
+#include "proc/work.h"
 #include "term/digest.h"
 #include "term/json.h"
 #include "term/read.h"
@@ -192,8 +193,8 @@ static int define(struct dz_metric *m, const char *given, const dz_metric_option
         return ERR_NOMEM;
     *copy = *m;
     err = api_register(m->host, &m->host->metrics, name, copy, offsetof(struct dz_metric, host));
-    if (m->label_count == 0)
-        (void)metrics_series(m->metric, "", 0); /* exports the metric before its first update */
+    if (m->label_count == 0) /* adding 0 exports the metric before its first update */
+        metrics_update(m->metric, "", 0, &(struct metric_update){METRIC_COUNT, .writer = WRITER_OTHER}, NULL);
 
     /* The host's entry is an earlier copy if the metric was already defined. */
     pthread_mutex_lock(&m->host->lock);
@@ -225,80 +226,74 @@ int dz_host_define_metric(dz_host *host, const char *name, const dz_metric_optio
 
 /* --- updating --- */
 
-/* Sets *out to the series for these labels, or to NULL if that series would exceed max_series. */
-static int find_series(const dz_metric *m, double number, const char *const *labels, struct series **out)
+struct key {
+    size_t len;
+    char bytes[MAX_LABELS * (LABEL_BYTES + 1)]; /* the label values, separated by NUL bytes */
+};
+
+static int build_series_key(const dz_metric *m, const char *const *labels, struct key *key)
 {
-    char key[MAX_LABELS * (LABEL_BYTES + 1)];
-    size_t len = 0;
-    *out = NULL;
-    if (!isfinite(number) || (m->label_count > 0) != (labels != NULL))
+    key->len = 0;
+    if ((m->label_count > 0) != (labels != NULL))
         return ERR_ARGUMENT;
 
-    /* The key is the label values, separated by NUL bytes. */
     for (uint32_t i = 0; i < m->label_count; i++) {
         if (!labels[i])
             return ERR_ARGUMENT;
         size_t bytes = strnlen(labels[i], LABEL_BYTES);
         if (i > 0)
-            key[len++] = 0;
-        memcpy(key + len, labels[i], bytes);
-        len += bytes;
+            key->bytes[key->len++] = 0;
+        memcpy(key->bytes + key->len, labels[i], bytes);
+        key->len += bytes;
     }
-
-    *out = metrics_series(m->metric, len ? key : "", len);
-    /* relaxed: the count only decides whether to log. */
-    if (!*out && atomic_load_explicit(&m->metric->dropped, memory_order_relaxed) == 1)
-        log_warn(&m->host->core.log,
-                 "a metric has reached max_series; values for new label combinations will be dropped",
-                 "metric", m->metric->spec.name, NULL);
     return OK;
 }
 
-/* Chooses a copy of the cells by the core, because the caller may be any thread. */
-static uint32_t copy_of_cells(const dz_metric *m)
+static int update(const dz_metric *m, uint32_t change, double number, const char *const *labels)
 {
-    return m->type == DZ_METRIC_GAUGE ? 0 : (uint32_t)sched_getcpu();
+    struct key key;
+    if (!isfinite(number) || build_series_key(m, labels, &key))
+        return ERR_ARGUMENT;
+
+    /* The number of the core stands for the thread, because the caller may be any thread. */
+    const struct proc *p = labels ? host_running_process(&m->host->core) : NULL;
+    struct metric_update u = {change, (uint32_t)sched_getcpu(), work_metric_writer(p, change == METRIC_SET),
+                              number};
+    metrics_update(m->metric, key.bytes, key.len, &u, &m->host->core.log);
+    return OK;
 }
 
 int dz_metric_inc(dz_metric *metric, double amount, const char *const *labels)
 {
-    struct series *s;
     if (!metric || metric->type == DZ_METRIC_HISTOGRAM || (metric->type == DZ_METRIC_COUNTER && amount < 0))
         return ERR_ARGUMENT;
-
-    int err = find_series(metric, amount, labels, &s);
-    if (s)
-        metrics_add(s, copy_of_cells(metric), 0, amount);
-    return err;
+    return update(metric, metric->type == DZ_METRIC_GAUGE ? METRIC_ADD : METRIC_COUNT, amount, labels);
 }
 
 int dz_metric_set(dz_metric *metric, double value, const char *const *labels)
 {
-    struct series *s;
     if (!metric || metric->type != DZ_METRIC_GAUGE)
         return ERR_ARGUMENT;
-
-    int err = find_series(metric, value, labels, &s);
-    if (s)
-        metrics_set(s, 0, value);
-    return err;
+    return update(metric, METRIC_SET, value, labels);
 }
 
 int dz_metric_observe(dz_metric *metric, double value, const char *const *labels)
 {
-    struct series *s;
-    uint32_t bucket = 0;
     if (!metric || metric->type != DZ_METRIC_HISTOGRAM)
         return ERR_ARGUMENT;
 
-    int err = find_series(metric, value, labels, &s);
-    if (!s)
-        return err;
-
+    uint32_t bucket = 0;
     while (bucket < metric->bucket_count && value > metric->buckets[bucket])
         bucket++;
-    /* Cell 0 is the sum, and the counts of the buckets follow it. */
-    metrics_add(s, copy_of_cells(metric), 0, value);
-    metrics_add(s, copy_of_cells(metric), 1 + bucket, 1);
+    return update(metric, METRIC_OBSERVE + bucket, value, labels);
+}
+
+int dz_metric_remove(dz_metric *metric, const char *const *labels)
+{
+    struct key key;
+    if (!metric || build_series_key(metric, labels, &key))
+        return ERR_ARGUMENT;
+
+    metrics_remove(metric->metric, key.bytes, key.len);
     return OK;
 }

@@ -1,31 +1,50 @@
 #include "base/metrics.h"
 
+#include <sched.h>
+#include <stdlib.h>
 #include <string.h>
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/log.h"
 
 #define COPIES     4u
 #define LINE_CELLS 8u /* number of cells in a cache line */
 
-/* The lists only grow, at their heads. A release store publishes a complete entry to the acquire loads of the
- * readers. Cells are accessed with relaxed ordering, because no other data depends on them. */
+/* A new entry is added at the head of its list. A release store publishes it to the acquire loads of the readers.
+ * Cells and usages are accessed with relaxed ordering, because no other data depends on them. */
+
+/* The end of each copy of a series' cells. It shares their cache line, so an update touches no further line. */
+struct usage {
+    _Atomic uint64_t writer; /* the last one, or 0 */
+    _Atomic uint64_t at;     /* metric.created at that update */
+};
+
+#define USAGE_CELLS ((uint32_t)(sizeof(struct usage) / sizeof(double)))
 
 void metrics_init(struct metrics *all)
 {
+    *all = (struct metrics){};
     pthread_mutex_init(&all->lock, NULL);
-    atomic_init(&all->first, NULL);
-    all->count = 0;
+}
+
+static void delete_series(struct series *s)
+{
+    mem_free(atomic_load_explicit(&s->recent, memory_order_acquire));
+    mem_free(s->cells);
+    mem_free(s);
+}
+
+static struct series *first_of(_Atomic(struct series *) *list)
+{
+    return atomic_load_explicit(list, memory_order_acquire);
 }
 
 static void delete_metric(struct metric *m)
 {
-    for (size_t i = 0; i < METRIC_BUCKETS; i++) {
-        for (struct series *next, *s = atomic_load_explicit(&m->series[i], memory_order_acquire); s;
-             s = next) {
+    for (size_t i = 0; i < m->list_count; i++) {
+        for (struct series *next, *s = first_of(&m->lists[i]); s; s = next) {
             next = s->next;
-            mem_free(atomic_load_explicit(&s->recent, memory_order_acquire));
-            mem_free(s->cells);
-            mem_free(s);
+            delete_series(s);
         }
     }
     mem_free(m);
@@ -44,11 +63,14 @@ static struct metric *add_metric(struct metrics *all, const struct metric_spec *
 {
     size_t name_size = strlen(spec->name) + 1, about_size = strlen(spec->about) + 1;
     bool has_room = all->count < METRICS_MAX || strncmp(spec->name, "dozor_", 6) == 0; /* ours are few */
-    struct metric *m = has_room ? mem_zalloc(1, sizeof *m + name_size + about_size) : NULL;
+    uint32_t list_count = spec->max_series / 2 + 1;
+    size_t lists_size = list_count * sizeof(struct series *);
+    struct metric *m = has_room ? mem_zalloc(1, sizeof *m + lists_size + name_size + about_size) : NULL;
     if (!m)
         return NULL;
 
-    char *strings = (char *)(m + 1);
+    char *strings = (char *)(m + 1) + lists_size;
+    m->list_count = list_count;
     m->all = all;
     m->spec = *spec;
     m->spec.name = memcpy(strings, spec->name, name_size);
@@ -104,22 +126,168 @@ struct metric *metrics_define(struct metrics *all, const struct metric_spec *spe
     return m;
 }
 
-static struct series *find_series(_Atomic(struct series *) *list, const char *key, size_t len)
+/* --- finding a series --- */
+
+/* Hashes eight bytes at a time, because this function runs for every request and every update. */
+static _Atomic(struct series *) *list_of(struct metric *m, const char *key, size_t len)
 {
-    struct series *s = atomic_load_explicit(list, memory_order_acquire);
+    uint64_t hash = len;
+    for (size_t at = 0; at < len; at += sizeof hash) {
+        uint64_t word = 0;
+        if (len - at >= sizeof word)
+            memcpy(&word, key + at, sizeof word);
+        else
+            for (size_t i = at; i < len; i++)
+                word = word << 8 | (uint8_t)key[i];
+        hash = (hash ^ hash >> 32 ^ word) * 0x9e3779b97f4a7c15u;
+    }
+    return &m->lists[(hash >> 32) * m->list_count >> 32];
+}
+
+static inline struct series *find_series(struct metric *m, const char *key, size_t len)
+{
+    struct series *s = first_of(list_of(m, key, len));
     while (s && (s->key_len != len || memcmp(s->key, key, len) != 0))
         s = s->next;
     return s;
 }
 
-static struct series *add_series(struct metric *m, _Atomic(struct series *) *list, const char *key,
-                                 size_t len)
+/* --- gates --- */
+
+/* Another thread holds a gate for a few nanoseconds, unless it is ending series or has been preempted. */
+static void hold_gate(struct metrics *all, uint32_t thread)
 {
-    uint32_t stride = (m->spec.cells + LINE_CELLS - 1) / LINE_CELLS * LINE_CELLS;
+    /* acquire: pairs with release_gate. */
+    while (atomic_exchange_explicit(&all->gates[thread % METRIC_GATES].is_held, true, memory_order_acquire))
+        sched_yield();
+}
+
+static void release_gate(struct metrics *all, uint32_t thread)
+{
+    atomic_store_explicit(&all->gates[thread % METRIC_GATES].is_held, false, memory_order_release);
+}
+
+static void for_all_gates(struct metrics *all, void (*act)(struct metrics *all, uint32_t thread))
+{
+    for (uint32_t i = 0; i < METRIC_GATES; i++)
+        act(all, i);
+}
+
+/* --- ending a series --- */
+
+static struct usage *usage_of(const struct series *s, uint32_t thread)
+{
+    return (struct usage *)(uintptr_t)&s->cells[(thread % COPIES + 1) * s->stride - USAGE_CELLS];
+}
+
+static bool has_ended(const struct metric *m, uint64_t writer)
+{
+    const struct metric_writers *w = &m->all->writers;
+    return writer != WRITER_OTHER && w->has_ended && w->has_ended(w->ctx, writer & ~WRITER_ENDS_VALUE);
+}
+
+/* A gauge uses only the first copy of its cells. */
+static bool has_value_ended(const struct metric *m, const struct series *s)
+{
+    uint64_t writer = atomic_load_explicit(&usage_of(s, 0)->writer, memory_order_relaxed);
+    return (writer & WRITER_ENDS_VALUE) && has_ended(m, writer);
+}
+
+/* A series that may make room for another. Those with the lowest rank end first. */
+struct candidate {
+    struct series *series;
+    uint64_t rank; /* the time of the last update, or 0 for a value that has ended */
+};
+
+/* Returns true, and fills *out, if the series has had writers and the last one of each copy has ended. */
+static bool is_abandoned(const struct metric *m, struct series *s, struct candidate *out)
+{
+    uint64_t last_at = 0;
+    for (uint32_t i = 0; i < COPIES; i++) {
+        uint64_t writer = atomic_load_explicit(&usage_of(s, i)->writer, memory_order_relaxed);
+        uint64_t at = atomic_load_explicit(&usage_of(s, i)->at, memory_order_relaxed);
+        if (writer && !has_ended(m, writer))
+            return false;
+        last_at = at > last_at ? at : last_at;
+    }
+
+    *out = (struct candidate){s, has_value_ended(m, s) ? 0 : last_at};
+    return last_at > 0;
+}
+
+static int by_rank(const void *a, const void *b)
+{
+    const struct candidate *x = a, *y = b;
+    return (x->rank > y->rank) - (x->rank < y->rank);
+}
+
+/* The caller holds the lock and all gates. */
+static void end_series(struct metric *m, struct series *s)
+{
+    _Atomic(struct series *) *list = list_of(m, s->key, s->key_len);
+    struct series *first = first_of(list), **link = &first;
+    while (*link != s)
+        link = &(*link)->next;
+    *link = s->next;
+    atomic_store_explicit(list, first, memory_order_release);
+
+    delete_series(s);
+    m->series_count--;
+}
+
+/* Ends abandoned series, up to an eighth of the metric, so that the next new series need no search. */
+static void make_room(struct metric *m)
+{
+    /* A metric that clients have flooded with labels must not be searched at every update.
+     * acquire: pairs with the increment in process_finish. */
+    const _Atomic uint64_t *exits = m->all->writers.exits;
+    uint64_t now = exits ? atomic_load_explicit(exits, memory_order_acquire) + 1 : 0;
+    struct candidate *found = m->searched_at != now ? mem_alloc(m->series_count * sizeof *found) : NULL;
+    if (!found)
+        return;
+
+    uint32_t count = 0;
+    for (size_t i = 0; i < m->list_count; i++)
+        for (struct series *s = first_of(&m->lists[i]); s; s = s->next)
+            count += is_abandoned(m, s, &found[count]);
+    qsort(found, count, sizeof *found, by_rank);
+
+    /* Updates have continued during the search, so a restarted child may have taken a series over. */
+    for_all_gates(m->all, hold_gate);
+    for (uint32_t i = 0; i < count && i <= m->spec.max_series / 8; i++)
+        if (is_abandoned(m, found[i].series, &found[i]))
+            end_series(m, found[i].series);
+    for_all_gates(m->all, release_gate);
+
+    m->searched_at = count == 0 ? now : 0;
+    mem_free(found);
+}
+
+void metrics_remove(struct metric *m, const char *key, size_t len)
+{
+    pthread_mutex_lock(&m->all->lock);
+    struct series *s = find_series(m, key, len);
+    if (s) {
+        for_all_gates(m->all, hold_gate);
+        end_series(m, s);
+        for_all_gates(m->all, release_gate);
+    }
+    pthread_mutex_unlock(&m->all->lock);
+}
+
+/* --- adding a series --- */
+
+static struct series *add_series(struct metric *m, const char *key, size_t len)
+{
+    if (m->series_count == m->spec.max_series)
+        make_room(m);
+
+    uint32_t stride = (m->spec.cells + USAGE_CELLS + LINE_CELLS - 1) / LINE_CELLS * LINE_CELLS;
     struct series *s = m->series_count < m->spec.max_series ? mem_alloc(sizeof *s + len) : NULL;
     _Atomic double *cells = s ? mem_zalloc(COPIES * stride, sizeof *cells) : NULL;
     if (!cells) {
         mem_free(s);
+        atomic_fetch_add_explicit(&m->dropped, 1, memory_order_relaxed);
         return NULL;
     }
 
@@ -129,43 +297,94 @@ static struct series *add_series(struct metric *m, _Atomic(struct series *) *lis
     s->key_len = (uint32_t)len;
     memcpy(s->key, key, len);
 
-    s->next = atomic_load_explicit(list, memory_order_relaxed);
+    _Atomic(struct series *) *list = list_of(m, key, len);
+    s->next = first_of(list);
     atomic_store_explicit(list, s, memory_order_release);
+    atomic_fetch_add_explicit(&m->created, 1, memory_order_relaxed);
     m->series_count++;
     return s;
 }
 
-/* Hashes eight bytes at a time, because this function runs for every request. */
-static uint32_t hash_key(const char *key, size_t len)
+/* The caller holds the lock. Another thread may have added the series since the caller's own search. */
+static struct series *find_or_add_series(struct metric *m, const char *key, size_t len)
 {
-    uint64_t hash = len;
-    for (size_t at = 0; at < len; at += sizeof hash) {
-        uint64_t word = 0;
-        if (len - at >= sizeof word)
-            memcpy(&word, key + at, sizeof word);
-        else
-            memcpy(&word, key + at, len - at);
-        hash = (hash ^ word) * 0x9e3779b97f4a7c15u;
-    }
-    return (uint32_t)(hash >> 56);
+    struct series *s = find_series(m, key, len);
+    return s ? s : add_series(m, key, len);
 }
 
 struct series *metrics_series(struct metric *m, const char *key, size_t len)
 {
-    _Atomic(struct series *) *list = &m->series[hash_key(key, len) % METRIC_BUCKETS];
-    struct series *s = find_series(list, key, len);
+    struct series *s = find_series(m, key, len);
     if (s)
         return s;
 
-    /* The search is repeated under the lock, because another thread may have added the series. */
     pthread_mutex_lock(&m->all->lock);
-    s = find_series(list, key, len);
-    s = s ? s : add_series(m, list, key, len);
+    s = find_or_add_series(m, key, len);
+    pthread_mutex_unlock(&m->all->lock);
+    return s;
+}
+
+/* --- updating and reading --- */
+
+static inline void apply(const struct metric *m, struct series *s, const struct metric_update *u)
+{
+    uint32_t copy = u->change == METRIC_ADD || u->change == METRIC_SET ? 0 : u->thread;
+    struct usage *usage = usage_of(s, copy);
+    uint64_t last_writer = atomic_load_explicit(&usage->writer, memory_order_relaxed);
+    bool adds_to_own_value = u->change == METRIC_ADD && last_writer == (u->writer | WRITER_ENDS_VALUE);
+
+    /* A successor does not add to a value that has ended. */
+    if (u->change == METRIC_SET || (u->change == METRIC_ADD && !adds_to_own_value && has_value_ended(m, s)))
+        atomic_store_explicit(&s->cells[0], u->number, memory_order_relaxed);
+    else
+        metrics_add(s, copy, 0, u->number);
+    if (u->change >= METRIC_OBSERVE)
+        metrics_add(s, copy, 1 + u->change - METRIC_OBSERVE, 1);
+
+    if (!adds_to_own_value) /* that value still ends with its child */
+        atomic_store_explicit(&usage->writer, u->writer, memory_order_relaxed);
+    atomic_store_explicit(&usage->at, atomic_load_explicit(&m->created, memory_order_relaxed),
+                          memory_order_relaxed);
+}
+
+static __attribute__((noinline)) void update_new_series(struct metric *m, const char *key, size_t len,
+                                                        const struct metric_update *update,
+                                                        const struct log *log)
+{
+    pthread_mutex_lock(&m->all->lock);
+    struct series *s = find_or_add_series(m, key, len);
+    if (s)
+        apply(m, s, update);
+    bool is_first_drop = !s && atomic_load_explicit(&m->dropped, memory_order_relaxed) == 1;
     pthread_mutex_unlock(&m->all->lock);
 
+    if (is_first_drop)
+        log_warn(log, "a metric has reached max_series; values for new label combinations will be dropped",
+                 "metric", m->spec.name, NULL);
+}
+
+void metrics_update(struct metric *m, const char *key, size_t len, const struct metric_update *update,
+                    const struct log *log)
+{
+    hold_gate(m->all, update->thread);
+    struct series *s = find_series(m, key, len);
+    if (s)
+        apply(m, s, update);
+    release_gate(m->all, update->thread);
+
     if (!s)
-        atomic_fetch_add_explicit(&m->dropped, 1, memory_order_relaxed);
-    return s;
+        update_new_series(m, key, len, update, log);
+}
+
+void metrics_each_series(struct metric *m,
+                         void (*visit)(void *ctx, const struct metric *m, const struct series *s), void *ctx)
+{
+    pthread_mutex_lock(&m->all->lock);
+    for (size_t i = 0; i < m->list_count; i++)
+        for (const struct series *s = first_of(&m->lists[i]); s; s = s->next)
+            if (!has_value_ended(m, s))
+                visit(ctx, m, s);
+    pthread_mutex_unlock(&m->all->lock);
 }
 
 void metrics_add(struct series *s, uint32_t thread, uint32_t cell, double amount)
@@ -176,12 +395,6 @@ void metrics_add(struct series *s, uint32_t thread, uint32_t cell, double amount
     while (!atomic_compare_exchange_weak_explicit(at, &old, old + amount, memory_order_relaxed,
                                                   memory_order_relaxed))
         continue;
-}
-
-void metrics_set(struct series *s, uint32_t cell, double value)
-{
-    ASSERT(cell < s->stride);
-    atomic_store_explicit(&s->cells[cell], value, memory_order_relaxed);
 }
 
 double metrics_get(const struct series *s, uint32_t cell)

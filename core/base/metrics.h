@@ -1,7 +1,7 @@
 /* metrics.h - metrics shared by all threads of a host. A metric has one series for each set of label values.
- * Owns:    all metrics and series, until metrics_fini. Metrics and series are never removed, so pointers to
- *          them stay valid.
- * Threads: any. Finding and updating a series takes no lock.
+ * Owns:    all metrics, until metrics_fini, and their series. A series ends only in a metric that is changed with
+ *          metrics_update and metrics_remove, which keep no pointer to it. metrics_series is for the other metrics.
+ * Threads: any. metrics_update holds a gate of its own thread, and takes the lock only to add a series.
  * Fails:   returns NULL when a limit is reached or memory runs out.
  * A series is an array of numbers, called cells. lua/dozor/runtime/metrics.lua defines what the cells
  * mean. */
@@ -13,11 +13,19 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define METRICS_MAX    1000u
-#define METRIC_BUCKETS 64u /* buckets in a metric's hash table of series */
+struct log;
+
+#define METRICS_MAX  1000u
+#define METRIC_GATES 64u
+
+/* A *writer* identifies the code that updates a series: a supervised child by its table_key (proc/table.h), and any
+ * other code by WRITER_OTHER. */
+#define WRITER_OTHER UINT64_C(1)
+/* Added to a child that sets a gauge, if the value is true only while that process runs. */
+#define WRITER_ENDS_VALUE (UINT64_C(1) << 63)
 
 struct series {
-    struct series *next;
+    struct series *next;   /* changes only while all gates are held */
     _Atomic double *cells; /* several copies of the cells, so that workers rarely share a cache line */
     _Atomic(struct recent *) recent; /* see timings.h; usually NULL */
     uint32_t stride;                 /* distance from one copy of the cells to the next */
@@ -41,13 +49,46 @@ struct metric {
     struct metric_spec spec;  /* owns the strings */
     uint32_t series_count;    /* protected by all->lock */
     _Atomic uint64_t dropped; /* number of times a new series was refused */
-    _Atomic(struct series *) series[METRIC_BUCKETS];
+    _Atomic uint64_t created; /* counts the new series, and serves as the clock for their last use */
+    /* 1 + the number of exits before the last search for room, if it found none; protected by all->lock */
+    uint64_t searched_at;
+    uint32_t list_count;
+    _Atomic(struct series *) lists[]; /* a hash table of the series */
+};
+
+/* Tells the metrics which writers have ended. Without it, none has. */
+struct metric_writers {
+    bool (*has_ended)(void *ctx, uint64_t child);
+    void *ctx;
+    const _Atomic uint64_t *exits; /* grows after `has_ended` has become true for a child */
 };
 
 struct metrics {
-    pthread_mutex_t lock; /* held while adding a metric or a series, and by timings.c */
+    pthread_mutex_t lock; /* held while the metrics or their series change or are listed, and by timings.c */
     _Atomic(struct metric *) first;
     uint32_t count; /* protected by `lock` */
+    struct metric_writers writers;
+    /* An update holds its thread's gate, and a series is freed only while all gates are held. Each gate has its own
+     * cache line, so updates stay as cheap on many threads as on one. `lock` is taken before any gate. */
+    struct {
+        atomic_bool is_held;
+        char padding[63];
+    } gates[METRIC_GATES];
+};
+
+/* lua/dozor/runtime/metrics.lua repeats these numbers. */
+enum metric_change {
+    METRIC_COUNT,   /* adds to a counter */
+    METRIC_ADD,     /* adds to a gauge */
+    METRIC_SET,     /* sets a gauge */
+    METRIC_OBSERVE, /* plus the index of a bucket: adds to a histogram's sum, and counts in that bucket */
+};
+
+struct metric_update {
+    uint32_t change; /* enum metric_change */
+    uint32_t thread; /* as for metrics_add */
+    uint64_t writer;
+    double number;
 };
 
 void metrics_init(struct metrics *all);
@@ -58,12 +99,22 @@ const char *const *metrics_suffixes(const char *type);
  * compare the result's `spec` to detect a conflict. The result has a different name if one of the two metrics
  * is named like a sample of the other. */
 struct metric *metrics_define(struct metrics *all, const struct metric_spec *spec);
+
+/* Updates the series with this key, creating it if necessary. A full metric first ends the least recently used of
+ * the series whose last writers have ended. If there is still no room, the update is dropped. A metric's first drop
+ * is reported to `log`. */
+void metrics_update(struct metric *m, const char *key, size_t len, const struct metric_update *update,
+                    const struct log *log);
+/* Ends the series with this key, if there is one. */
+void metrics_remove(struct metric *m, const char *key, size_t len);
+/* Calls `visit` under the lock for each series, except the gauges whose values have ended with their writers. */
+void metrics_each_series(struct metric *m,
+                         void (*visit)(void *ctx, const struct metric *m, const struct series *s), void *ctx);
+
 /* Returns the series with this key, creating it if necessary. */
 struct series *metrics_series(struct metric *m, const char *key, size_t len);
 /* Adds `amount` to a cell. `thread` can be any number that identifies the calling thread. */
 void metrics_add(struct series *s, uint32_t thread, uint32_t cell, double amount);
-/* Sets a cell. Valid only for a cell that every thread updates with `thread` = 0. */
-void metrics_set(struct series *s, uint32_t cell, double value);
 /* Returns the sum of the cell over all threads. */
 double metrics_get(const struct series *s, uint32_t cell);
 

@@ -18,6 +18,7 @@
 #include "cluster/busy.h"
 #include "proc/send.h"
 #include "proc/tracer.h"
+#include "sched/carrier.h"
 #include "serve/connection.h"
 #include "serve/listener.h"
 #include "term/build.h"
@@ -25,6 +26,7 @@
 #include "vm/hooks/interrupt.h"
 #include "vm/process/lib_timer.h"
 #include "vm/process/start.h"
+#include "vm/state/state.h"
 
 #define COORDINATOR_NAME "$coordinator" /* lua/dozor/routing/coordinator.lua starts this process */
 #define HANDOVER_NAME    "$handover"    /* its body is lua/dozor/boot/handover_service.lua */
@@ -49,10 +51,32 @@ bool host_set_inside(struct host *host, bool is_inside)
 {
     bool was_inside = host_is_inside(host);
     int err = 0;
-    if (!host->driven)
+    if (!host->driven && is_inside != was_inside)
         err = pthread_setspecific(host->inside, is_inside ? host : NULL);
     ASSERT(!err);
     return was_inside;
+}
+
+static const struct proc *running_on(const struct worker *w)
+{
+    const struct vm *vm = w ? w->thread.vm : NULL;
+    if (!vm || vm_is_lost(vm))
+        return NULL;
+    return interrupt_c_process(vm) ? interrupt_c_process(vm) : vm->current;
+}
+
+const struct proc *host_running_process(struct host *host)
+{
+    if (!host->driven) {
+        const void *mark = pthread_getspecific(host->inside);
+        return mark && mark != host ? running_on(carrier_running(mark)) : NULL;
+    }
+
+    /* A simulator runs all workers on one thread, so at most one of them is in a turn. */
+    const struct proc *p = NULL;
+    for (uint32_t i = 0; !p && i < atomic_load_explicit(&host->sched.count, memory_order_acquire); i++)
+        p = running_on(sched_worker(&host->sched, i));
+    return p;
 }
 
 /* --- the log --- */
@@ -411,7 +435,8 @@ static int start_system(struct host *host, struct thread *t)
 static int thread_start(void *ctx, struct worker *w)
 {
     struct host *host = ctx;
-    host_set_inside(host, true);
+    if (!host->driven && pthread_setspecific(host->inside, worker_carrier(w)))
+        return ERR_NOMEM;
     block_sigpipe();
 
     if (w->thread.index != THREAD_SYSTEM)
@@ -518,6 +543,11 @@ static void script_failed(void *ctx, const char *what, const char *traceback)
     host_log_failure(ctx, what, traceback);
 }
 
+static bool has_child_ended(void *table, uint64_t key)
+{
+    return table_is_ending(table, (struct pid){.slot = (uint32_t)(key >> 32), .gen = (uint32_t)key});
+}
+
 static struct pid find_coordinator(struct rt *rt)
 {
     return rt_whereis_local(rt, COORDINATOR_NAME, strlen(COORDINATOR_NAME));
@@ -584,6 +614,7 @@ static int init_services(struct host *host)
     host_cluster_init(&host->cluster);
 
     metrics_init(&host->metrics);
+    host->metrics.writers = (struct metric_writers){has_child_ended, &host->rt.table, &host->rt.child_exits};
     rosters_init(&host->rosters);
     host->driver.metrics = &host->metrics;
     listeners_init(&host->listeners, &host->metrics);

@@ -100,7 +100,9 @@ struct host {
     uv_async_t interrupt;         /* on the system thread's loop; signalled by host_interrupt */
     _Atomic uint32_t interrupts;
     _Atomic bool interruptible; /* `interrupt` may be signalled */
-    pthread_key_t inside;       /* see host_set_inside; a driven host has no key */
+    /* See host_set_inside. The value is a scheduler thread's struct carrier, or the host for any other thread that is
+     * inside. A driven host has no key. */
+    pthread_key_t inside;
     /* Called once, on a host thread, when everything except the threads has stopped. Set this callback before
      * starting the host. */
     void (*on_finished)(void *ctx);
@@ -138,6 +140,8 @@ bool host_is_inside(const struct host *host);
 /* Sets whether the calling thread is inside the host, and returns the previous setting. Every thread must be
  * inside while it runs a program's callback. A simulator's thread is never inside. */
 bool host_set_inside(struct host *host, bool is_inside);
+/* Returns the process whose code the calling thread is running, or NULL. */
+const struct proc *host_running_process(struct host *host);
 /* Waits briefly until the log has been written. */
 void host_flush_log(struct host *host);
 /* Initialises `t` as a context for sending messages from any thread. */

@@ -820,8 +820,9 @@ typedef struct dz_metric_options {
  * another type, other labels or other buckets, or is used by another metric's samples), too_large (the host
  * has 1000 metrics), out_of_memory.
  *
- * A series belongs to the host, and outlives the process that has set it. If that process may move to another
- * node, set its gauges to 0 in `terminate`. */
+ * A labelled gauge that a supervised child has set is not exported once that process has ended, unless the child is
+ * temporary or has set it in `terminate`. Any other series outlives the children that have updated it, until a full
+ * metric needs its room. */
 DZ_API int dz_host_define_metric(dz_host *host, const char *name, const dz_metric_options *options,
                                  dz_metric **out);
 
@@ -836,6 +837,11 @@ DZ_API int dz_metric_inc(dz_metric *metric, double amount, const char *const *la
 DZ_API int dz_metric_set(dz_metric *metric, double value, const char *const *labels);
 /* Records a value in a histogram. The rules and errors of dz_metric_inc apply. */
 DZ_API int dz_metric_observe(dz_metric *metric, double value, const char *const *labels);
+/* Experimental: a minor release may change or remove this function.
+ *
+ * Ends the series with these labels at once, if it exists. A later update creates it again, starting from 0. The rules
+ * and errors of dz_metric_inc apply. */
+DZ_API int dz_metric_remove(dz_metric *metric, const char *const *labels);
 
 /* --------------------------------------------------------------------------------------- C behaviours --- */
 

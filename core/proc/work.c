@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/metrics.h"
 #include "term/read.h"
 #include "term/term.h"
 
@@ -219,6 +220,17 @@ const char *work_part_of(const struct proc *p)
 {
     const struct work_owner *o = owner_of(p->slot);
     return o && !p->path ? o->path : "";
+}
+
+uint64_t work_metric_writer(const struct proc *p, bool sets_gauge)
+{
+    if (!p || !p->path)
+        return WRITER_OTHER;
+    if (!sets_gauge || (p->flags & (PROC_EXITING | PROC_TERMINATING)))
+        return table_key(p->pid);
+
+    const struct work_owner *o = owner_of(p->slot);
+    return table_key(p->pid) | (o && o->is_job ? 0 : WRITER_ENDS_VALUE);
 }
 
 /* Gives p a work_owner of its own, in place of `child`, which p has shared so far. The processes that p

@@ -339,8 +339,9 @@ static const struct replacement {
     /* The remaining mistakes are for tests/inject. A batch includes bytes that no counted operation has written. */
     {"torn_batch", "dozor.store.client", " and size == #queue.bytes", ""},
     /* A histogram's sum and count change in two steps. */
-    {"torn_histogram", "dozor.runtime.metrics", "series_observe(series, cell, value)",
-     "series_add(series, 0, value) local _ = select(1, unpack({}, 1, 40)) series_add(series, cell, 1)"},
+    {"torn_histogram", "dozor.runtime.metrics", "update(self, labels, OBSERVE + below, value)",
+     "update(self, labels, COUNT, value) local _ = select(1, unpack({}, 1, 40)) "
+     "update(self, labels, OBSERVE + below, 0)"},
     /* The first of several metrics shows that all are defined. */
     {"torn_pool_metrics", "dozor.pool.queue", "if not refusals then", "if not waits then"},
     /* A module that is loaded again does not get its new methods adapted. */

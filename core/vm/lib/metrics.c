@@ -1,5 +1,6 @@
 /* metrics.c - Lua functions for the host's metrics and work (proc/work.h), and for the connection data that
- * dozor.http needs. Metrics and series live as long as the host, so they are passed to Lua as light userdata. */
+ * dozor.http needs. Metrics, and the series of metrics_series, live as long as the host, so they are passed to Lua
+ * as light userdata. */
 #include <lauxlib.h>
 #include <math.h>
 
@@ -39,64 +40,66 @@ static int metric_define(lua_State *L)
     return 3;
 }
 
-/* metric_series(metric, key) -> the series, or nil and the number of series that this metric has dropped */
+/* metric_series(metric, key) -> the series, or nothing if the metric is full */
 static int metric_series(lua_State *L)
 {
     size_t len;
-    struct metric *m = check_pointer(L, 1);
     const char *key = luaL_checklstring(L, 2, &len);
-
-    struct series *s = metrics_series(m, key, len);
-    if (s) {
-        lua_pushlightuserdata(L, s);
-        return 1;
-    }
-
-    lua_pushnil(L);
-    lua_pushnumber(L, (lua_Number)atomic_load_explicit(&m->dropped, memory_order_relaxed));
-    return 2;
+    struct series *s = metrics_series(check_pointer(L, 1), key, len);
+    lua_pushlightuserdata(L, s);
+    return s != NULL;
 }
 
-/* series_add(series, cell, amount [, settable]): adds to a cell. Cells are numbered from 0. */
-static int series_add(lua_State *L)
+/* metric_update(metric, key, change, number, may_end). Only runtime/metrics.lua calls this hot function, so the
+ * arguments are not checked. */
+static int metric_update(lua_State *L)
 {
-    uint32_t thread = lua_toboolean(L, 4) ? 0 : vm_state(L)->thread->index;
-    metrics_add(check_pointer(L, 1), thread, (uint32_t)luaL_checkinteger(L, 2), luaL_checknumber(L, 3));
+    const struct vm *vm = vm_state(L);
+    const TValue *args = L->base;
+    const GCstr *key = strV(&args[1]);
+    struct metric_update update = {(uint32_t)numberVnum(&args[2]), vm->thread->index,
+                                   work_metric_writer(vm->current, tvistrue(&args[4])), numberVnum(&args[3])};
+    metrics_update(lightudV(G(L), &args[0]), strdata(key), key->len, &update, vm->thread->rt->log);
     return 0;
 }
 
-/* series_observe(series, cell, value): adds the value to a histogram's sum, and counts it in that cell. */
-static int series_observe(lua_State *L)
+/* metric_remove(metric, key) */
+static int metric_remove(lua_State *L)
 {
-    struct series *series = check_pointer(L, 1);
-    uint32_t thread = vm_state(L)->thread->index, cell = (uint32_t)luaL_checkinteger(L, 2);
-    metrics_add(series, thread, 0, luaL_checknumber(L, 3));
-    metrics_add(series, thread, cell, 1);
+    size_t len;
+    const char *key = luaL_checklstring(L, 2, &len);
+    metrics_remove(check_pointer(L, 1), key, len);
     return 0;
 }
 
-static int series_set(lua_State *L)
+/* Pushes the value that `b` has built. */
+static int push_built(lua_State *L, struct build *b)
 {
-    metrics_set(check_pointer(L, 1), 0, luaL_checknumber(L, 2));
-    return 0;
+    int err = build_done(b);
+    if (err)
+        return vm_raise(L, err, "%s", err_text(err));
+
+    decode_value(L, b->buf->data, b->buf->len, 0);
+    return 1;
 }
 
-static void push_series(lua_State *L, const struct metric *m)
+static void build_series(void *b, const struct metric *m, const struct series *s)
 {
-    lua_newtable(L);
-    for (size_t i = 0; i < METRIC_BUCKETS; i++) {
-        /* acquire: see base/metrics.c */
-        for (const struct series *s = atomic_load_explicit(&m->series[i], memory_order_acquire); s;
-             s = s->next) {
-            lua_pushlstring(L, s->key, s->key_len);
-            lua_createtable(L, (int)m->spec.cells, 0);
-            for (uint32_t cell = 0; cell < m->spec.cells; cell++) {
-                lua_pushnumber(L, metrics_get(s, cell));
-                lua_rawseti(L, -2, (int)cell + 1);
-            }
-            lua_rawset(L, -3);
-        }
-    }
+    build_string(b, s->key, s->key_len);
+    build_array(b, m->spec.cells);
+    for (uint32_t cell = 0; cell < m->spec.cells; cell++)
+        build_number(b, metrics_get(s, cell));
+}
+
+/* The series are encoded first, because Lua may raise an error, and so must not run under the lock. */
+static void push_series(lua_State *L, struct metric *m)
+{
+    struct build b;
+    build_init(&b, encode_scratch(vm_state(L)));
+    size_t map = build_open_map(&b);
+    metrics_each_series(m, build_series, &b);
+    build_close_map(&b, map);
+    push_built(L, &b);
 }
 
 /* metrics_read() -> { [name] = { about =, dropped =, series = { [key] = cells } } } */
@@ -104,7 +107,7 @@ static int metrics_read(lua_State *L)
 {
     struct metrics *all = vm_state(L)->shared->metrics;
     lua_newtable(L);
-    for (const struct metric *m = atomic_load_explicit(&all->first, memory_order_acquire); m; m = m->next) {
+    for (struct metric *m = atomic_load_explicit(&all->first, memory_order_acquire); m; m = m->next) {
         lua_createtable(L, 0, 3);
         lua_pushstring(L, m->spec.about);
         lua_setfield(L, -2, "about");
@@ -157,12 +160,7 @@ static int work_accounts(lua_State *L)
     struct build b;
     build_init(&b, encode_scratch(vm));
     work_report(vm->shared->rt, sched_turn_ns, &b);
-    int err = build_done(&b);
-    if (err)
-        return vm_raise(L, err, "%s", err_text(err));
-
-    decode_value(L, b.buf->data, b.buf->len, 0);
-    return 1;
+    return push_built(L, &b);
 }
 
 /* begin_attempt(limit_ms, will_retry) */
@@ -230,9 +228,8 @@ const luaL_Reg lib_metrics[] = {
     {"set_backlog", set_backlog},
     {"metric_define", metric_define},
     {"metric_series", metric_series},
-    {"series_add", series_add},
-    {"series_observe", series_observe},
-    {"series_set", series_set},
+    {"metric_update", metric_update},
+    {"metric_remove", metric_remove},
     {"metrics_read", metrics_read},
     {"name_route", name_route},
     {"caller_of", caller_of},

@@ -30,10 +30,13 @@ end
 --- The coroutines that may be loading a file. An entry remains after the load has ended or failed, so
 --- `innermost` confirms it by searching the stack.
 local may_be_loading = setmetatable({}, { __mode = "k" })
+local unfinished = 0 -- the loads that are running or have failed; without any, `innermost` is cheap
 
 local function run_file(fn, name)
   may_be_loading[running() or M] = true
+  unfinished = unfinished + 1
   local value = fn(name)
+  unfinished = unfinished - 1
   return value -- not a tail call, so that is_in_file finds this function on the stack
 end
 
@@ -42,6 +45,7 @@ M.run = run_file
 --- Returns the function of the innermost file that the running coroutine is loading, or nil.
 ---@return function?
 function M.innermost()
+  if unfinished == 0 then return nil end
   local co = running() or M
   if not may_be_loading[co] then return nil end
 

@@ -6,11 +6,13 @@
 local core = require "dozor.core"
 local check = require "dozor.check"
 local errors = require "dozor.runtime.errors"
+local loading = require "dozor.runtime.loading"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
-local series_add, series_observe, series_set = core.series_add, core.series_observe, core.series_set
+local metric_update = core.metric_update
+local COUNT, ADD, SET, OBSERVE = 0, 1, 2, 3 -- enum metric_change
 
 local DEFAULT_SERIES, MAX_SERIES = 1000, 10000
 local MAX_LABELS, MAX_BUCKETS, LABEL_BYTES = 16, 64, 256
@@ -30,19 +32,11 @@ local function label_value(metric, labels, name)
 end
 
 --- LuaJIT compiles all of this but `gsub`, and a single label needs no new string.
-local function key_part(metric, labels, i)
-  local text = label_value(metric, labels, metric.labels[i])
+local function key_part(metric, labels, name)
+  local text = label_value(metric, labels, name)
   if #text > LABEL_BYTES then text = text:sub(1, LABEL_BYTES) end
   if text:find("\0", 1, true) then text = text:gsub("%z", "?") end
   return text
-end
-
-local function key_of(metric, labels)
-  local key = metric.labels[1] and key_part(metric, labels, 1) or ""
-  for i = 2, #metric.labels do
-    key = key .. "\0" .. key_part(metric, labels, i)
-  end
-  return key
 end
 
 local function check_labels(metric, labels)
@@ -56,23 +50,27 @@ local function check_labels(metric, labels)
   end
 end
 
---- Returns the series for these labels, or nil if creating it would exceed `max_series`.
-local function series_of(metric, labels)
-  local key = ""
-  if labels ~= nil or metric.labels[1] then
-    check_labels(metric, labels)
-    key = key_of(metric, labels)
-  end
-  if metric.series[key] then return metric.series[key] end
+local function key_of(metric, labels)
+  local names = metric.labels
+  if labels == nil and not names[1] then return "" end
 
-  local series, refusals = core.metric_series(metric.handle, key)
-  metric.series[key] = series
-  if refusals == 1 then
-    local text = "a metric has reached max_series; values for new label combinations will be dropped"
-    core.log("warn", text, { "metric" }, { metric.name })
+  -- A loop ends a compiled trace, so a table with just the first label is accepted without one.
+  local name = type(labels) == "table" and next(labels)
+  if name ~= names[1] or next(labels, name) ~= nil then check_labels(metric, labels) end
+
+  local key = names[1] and key_part(metric, labels, names[1]) or ""
+  for i = 2, #names do
+    key = key .. "\0" .. key_part(metric, labels, names[i])
   end
-  return series
+  return key
 end
+
+---@param may_end? boolean the value that is set may end with the running child
+local function update(metric, labels, change, number, may_end)
+  return metric_update(metric.handle, key_of(metric, labels), change, number, may_end)
+end
+
+local function remove(metric, labels) core.metric_remove(metric.handle, key_of(metric, labels)) end
 
 local function check_finite(argument, value)
   if type(value) ~= "number" or value - value ~= 0 then check.fail(argument, "a finite number", value) end
@@ -89,27 +87,25 @@ end
 
 -- -------------------------------------------------------------------------------------------------- types --
 
-local Counter, Gauge, Histogram = {}, {}, {}
+local Counter, Gauge, Histogram = { remove = remove }, { remove = remove }, { remove = remove }
 local TYPES =
   { counter = { __index = Counter }, gauge = { __index = Gauge }, histogram = { __index = Histogram } }
 
 function Counter:inc(amount, labels)
   amount, labels = amount_and_labels(amount, labels)
   if amount < 0 then check.fail("amount", "a number >= 0, because a counter only increases", amount) end
-  local series = series_of(self, labels)
-  if series then series_add(series, 0, amount) end
+  update(self, labels, COUNT, amount)
 end
 
 function Gauge:set(value, labels)
   check_finite("value", value)
-  local series = series_of(self, labels)
-  if series then series_set(series, value) end
+  -- The top level of a file runs in whichever child first needs it, but does not describe that child.
+  update(self, labels, SET, value, self.labels[1] ~= nil and not loading.is_in_file())
 end
 
 function Gauge:inc(amount, labels)
   amount, labels = amount_and_labels(amount, labels)
-  local series = series_of(self, labels)
-  if series then series_add(series, 0, amount, true) end
+  update(self, labels, ADD, amount)
 end
 
 function Gauge:dec(amount, labels)
@@ -119,13 +115,11 @@ end
 
 function Histogram:observe(value, labels)
   check_finite("value", value)
-  local series, buckets, cell = series_of(self, labels), self.buckets, 1
-  if not series then return end
-
-  while buckets[cell] and value > buckets[cell] do
-    cell = cell + 1
+  local buckets, below = self.buckets, 0
+  while buckets[below + 1] and value > buckets[below + 1] do
+    below = below + 1
   end
-  series_observe(series, cell, value)
+  update(self, labels, OBSERVE + below, value)
 end
 
 -- ----------------------------------------------------------------------------------------------- defining --
@@ -207,15 +201,9 @@ function M.define(kind, name, options)
     errors.raise("bad_argument", text:format(name, signature(first), signature(about)), { argument = "name" })
   end
 
-  local metric = {
-    name = name,
-    handle = handle,
-    labels = first.labels,
-    is_label = is_label,
-    buckets = first.buckets,
-    series = {},
-  }
-  if not labels[1] then series_of(metric) end -- export the metric before its first update
+  local metric =
+    { name = name, handle = handle, labels = first.labels, is_label = is_label, buckets = first.buckets }
+  if not labels[1] then update(metric, nil, COUNT, 0) end -- exports the metric before its first update
   return setmetatable(metric, TYPES[kind])
 end
 

@@ -107,12 +107,25 @@ static void invalid_and_excess_updates_change_nothing(void **state)
     assert_non_null(strstr(hosted_log(f), "has reached max_series"));
 }
 
+static void a_removed_series_frees_its_room(void **state)
+{
+    struct hosted *f = *state;
+    dz_metric *m = define(f, "m", OPTIONS(DZ_METRIC_COUNTER, .labels = LIST("a"), .max_series = 1));
+    assert_int_equal(dz_metric_remove(NULL, LIST("first")), ERR_ARGUMENT);
+    assert_int_equal(dz_metric_remove(m, NULL), ERR_ARGUMENT);
+    assert_int_equal(dz_metric_inc(m, 1, LIST("first")) || dz_metric_remove(m, LIST("first")), 0);
+    assert_int_equal(dz_metric_inc(m, 2, LIST("second")) || dz_metric_remove(m, LIST("missing")), 0);
+    run_and_list(f, "");
+    assert_string_equal(f->heard.last, "\"m(second)=2\"");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         HOSTED_NEW(c_and_lua_update_the_same_series),
         HOSTED_NEW(invalid_definitions_are_refused_and_logged),
         HOSTED_NEW(invalid_and_excess_updates_change_nothing),
+        HOSTED_NEW(a_removed_series_frees_its_room),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

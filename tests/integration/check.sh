@@ -501,8 +501,8 @@ an_unknown_option_of_a_program_is_reported() {
 
 # For each built-in behaviour: a misspelt option and the right name, or nothing if it takes no options.
 declare -A MISSPELT=(
-  [cache]="max_entrys max_entries" [dashboard]="read_kye read_key" [dns_discovery]="evry_ms every_ms" [groups]=""
-  [http_server]="behaviour behavior" [metrics]="" [pool]="sise size" [postgres]="uri url" [program]="comand command"
+  [cache]="max_entrys max_entries" [dashboard]="read_kye read_key" [dataset]="" [dns_discovery]="evry_ms every_ms"
+  [groups]="" [http_server]="behaviour behavior" [metrics]="" [pool]="sise size" [postgres]="uri url" [program]="comand command"
   [tcp_server]="max_pendng max_pending"
 )
 

@@ -1,0 +1,155 @@
+--- dataset.lua - one saved value that many processes read and an operator seldom replaces, such as a price
+--- list or feature flags. Each worker that reads the value keeps a copy, so a read sends no message.
+---
+--- Experimental: a minor release may change or remove this behaviour.
+---
+--- Args: none. Make it a child of a shared supervisor, and use its address.
+---
+---     call { op = "put", value = v }     -> true, once the value is saved
+---     call { op = "get" }                -> the value, or nil
+---
+--- Lua code uses these functions, where `dataset` is dozor.behaviors.get "dataset":
+---
+---     dataset.put(address, value)  dataset.get(address)
+---
+--- The value is plain data of at most 1 MiB. A `put` that cannot be saved crashes the child, which restarts
+--- with the old value. Any other `put` replaces each copy as a whole, shortly after the commit. While the
+--- child cannot be reached, the copies stay as they are. An invalid call raises `bad_argument`.
+
+local dozor = require "dozor"
+local check = dozor.check
+
+local M = { version = 1, durable = { "tag", "value" } }
+
+local POLL_MS = 5000 -- the child answers each poll within this time, even if nothing has changed
+local CALL_MS, RETRY_MS = 2 * POLL_MS, 500
+local IDLE_MS = 60000 -- a copy is dropped after a whole period of this length without a read
+local ANSWER = { [true] = "answer" } -- clients cannot forge it, because JSON has no boolean keys
+
+-- ---------------------------------------------------------------------------------------------- the child --
+
+-- Each value has a unique tag. A counter would not do, because a restored or forgotten state repeats it.
+function M.init() return { tag = false, polls = {} } end
+
+--- Ends the waiting polls. Their followers poll again at once, and so fetch any new value.
+local function answer_polls(state)
+  for _, from in ipairs(state.polls) do
+    dozor.reply(from, false)
+  end
+  state.polls = {}
+end
+
+function M.handle_call(msg, state, from)
+  local op = type(msg) == "table" and msg.op
+  if op == "get" then return state.value end
+
+  if op == "put" then
+    state.tag, state.value = dozor.unique_id(), msg.value
+    answer_polls(state)
+    return true
+  end
+
+  if op == "poll" then
+    if msg.tag ~= state.tag then return { tag = state.tag, value = state.value } end
+    if not state.polls[1] then dozor.send_after(POLL_MS, dozor.self(), ANSWER) end
+    table.insert(state.polls, from)
+    return dozor.NOREPLY
+  end
+
+  return dozor.reject(select(2, pcall(check.fail, "msg", 'a table whose op is "put" or "get"', msg)))
+end
+
+function M.handle_info(msg, state)
+  if type(msg) == "table" and msg[true] == "answer" then answer_polls(state) end
+end
+
+-- A move would otherwise wait for the polls.
+M.before_move = answer_polls
+
+-- -------------------------------------------------------------------------------------------- the workers --
+
+---@class dozor.dataset.Copy
+---@field keeper dozor.Pid the process that fetches the value, and then the follower that keeps it current
+---@field tag? string|false nil until the value has been fetched
+---@field value any
+---@field error? any why the value could not be fetched
+---@field was_read? boolean in the current period of IDLE_MS
+
+local copies = {} ---@type table<dozor.Address, dozor.dataset.Copy>
+
+--- Waits for a change, and takes it. A broadcast would be simpler, but a partition could lose it.
+local function poll(address, copy)
+  local reply = dozor.call(address, { op = "poll", tag = copy.tag }, CALL_MS)
+  if reply then
+    copy.tag, copy.value = reply.tag, reply.value
+  end
+end
+
+--- The body of a follower. It is a plain process, because a stopping node would wait for a handler's poll.
+local function follow(address, copy)
+  -- A timer's message has no trace, so the polls do not continue the trace of the first reader.
+  dozor.send_after(0, dozor.self(), "begin")
+  dozor.receive()
+
+  repeat
+    local period_end = dozor.now() + IDLE_MS
+    copy.was_read = false
+    while dozor.now() < period_end do
+      if not pcall(poll, address, copy) then dozor.sleep(RETRY_MS) end
+    end
+  until not copy.was_read
+  copies[address] = nil
+end
+
+local function fetch(address, copy)
+  local ok, err = pcall(poll, address, copy)
+  if ok then
+    copy.keeper = dozor.spawn(function() follow(address, copy) end)
+  else
+    copy.error, copies[address] = err, nil
+  end
+end
+
+local function is_kept(copy) return copy and dozor.alive(copy.keeper) end
+
+--- Returns a copy whose keeper has begun to fetch the value. `spawn` waits, so several readers may get here
+--- at once. They all receive the first one's copy, and the worker fetches the value only once.
+local function begin_copy(address)
+  local copy
+  check.text("address", address)
+  dozor.spawn(function()
+    copy = copies[address]
+    if is_kept(copy) then return end
+
+    copy = { keeper = dozor.self() }
+    copies[address] = copy
+    fetch(address, copy)
+  end)
+  return copy
+end
+
+--- Returns this worker's copy of the value, or nil if no value has been put. The copy must not be changed.
+--- Waits, and raises like `dozor.call`, only if the worker has no copy: at the first read, and after a minute
+--- or two without any read.
+---@param address dozor.Address
+---@return any
+function M.get(address)
+  local copy = copies[address]
+  if not is_kept(copy) then copy = begin_copy(address) end
+
+  if copy.tag == nil then
+    local down = dozor.receive("infinity", { ref = dozor.monitor(copy.keeper) })
+    if copy.tag == nil then error(copy.error or down.reason, 0) end
+  end
+
+  copy.was_read = true
+  return copy.value
+end
+
+--- Replaces the value. Waits until it is saved, and raises like `dozor.call`. The copies follow shortly
+--- afterwards, so a `get` that comes at once may still return the old value.
+---@param address dozor.Address
+---@param value any
+function M.put(address, value) dozor.call(address, { op = "put", value = value }) end
+
+return M

@@ -65,7 +65,7 @@ static void delete_instance(struct vm *vm, void *arg)
     if (c->initialised && c->behavior->callbacks.free_state) {
         interrupt_c_begin(vm, c->proc);
         c->behavior->callbacks.free_state(c->state);
-        interrupt_c_end(vm);
+        interrupt_c_end(vm, c->behavior->name);
     }
 
     buf_fini(&c->activation->actions);
@@ -192,7 +192,7 @@ static int run_callback(struct dz_context *context, const struct vm_native_call 
 
     interrupt_c_begin(context->t->vm, c->proc);
     int result = dispatch(context, call, &in, out);
-    interrupt_c_end(context->t->vm);
+    interrupt_c_end(context->t->vm, c->behavior->name);
     conversion_free_all(&conversions);
 
     c->initialised = c->initialised || (step == NATIVE_INIT && result == OK);

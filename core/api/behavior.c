@@ -262,7 +262,7 @@ static int enter(struct dz_context *context, enum callback which, dz_reader *val
         b->terminate(context, c->instance.state, value);
     else
         b->free_state(c->instance.state);
-    interrupt_c_end(context->t->vm);
+    interrupt_c_end(context->t->vm, c->instance.behavior->name);
 
     conversion_free_all(&conversions);
     return err;

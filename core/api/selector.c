@@ -187,7 +187,7 @@ static void run(struct thread *t, struct proc *p)
         /* If the worker is lost, `s` is freed during the call, so the selector gets copies of its fields. */
         interrupt_c_begin(t->vm, p);
         bool chosen = choose(host, &selector, &call, node);
-        interrupt_c_end(t->vm);
+        interrupt_c_end(t->vm, "selector");
 
         reply_to_spawn(t, p, chosen, node);
         process_begin_exit(t, p, t->rt->reasons[REASON_NORMAL], 0);

@@ -62,9 +62,9 @@ int gate_pcall(struct vm *vm, lua_State *L, int nargs, int nresults, int handler
 bool vm_is_lost(const struct vm *vm);
 
 /* Call these around a process's C code. On a lost worker's thread, interrupt_c_end does not return. The
- * process may have exited by then, but the process's memory remains valid. */
+ * process may have exited by then, but the process's memory remains valid. A profile shows the code as `name`. */
 void interrupt_c_begin(struct vm *vm, const struct proc *p);
-void interrupt_c_end(struct vm *vm);
+void interrupt_c_end(struct vm *vm, const char *name);
 /* Returns the process whose C code the thread is running, or NULL. */
 const struct proc *interrupt_c_process(const struct vm *vm);
 

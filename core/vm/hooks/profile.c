@@ -131,6 +131,34 @@ static void print_message(const struct co *co, char *out, size_t cap)
         term_print_redacted(m->data, m->len, out, cap);
 }
 
+/* Writes the fields that all samples have, up to the key of the stack. The message must follow the stack. */
+static void begin_sample(struct build *b, const struct vm *vm, const struct proc *p, const char *child,
+                         const char *behavior, unsigned periods)
+{
+    build_map(b, 6);
+    build_kint(b, "periods", periods);
+    build_kstring(b, "child", child);
+    build_kstring(b, "behavior", behavior);
+    build_kpid(b, "pid", &vm->shared->rt->nodes, p->pid);
+    build_key(b, "stack");
+}
+
+static void finish_sample(struct build *b, struct vm *vm, const char *message)
+{
+    build_kstring(b, "message", message);
+
+    struct pid to = receiver_of(vm->shared);
+    struct msg *m =
+        build_done(b) || pid_is_none(to) ? NULL : msg_new_copy(MSG_SEND, b->buf->data, b->buf->len);
+    build_fini(b);
+    if (!m)
+        return;
+
+    m->to = to;
+    (void)proc_send(vm->thread, &m); /* a full mailbox loses the sample */
+    msg_free(m);
+}
+
 static void send_sample(lua_State *L, struct vm *vm, unsigned periods)
 {
     struct proc *p = vm->current;
@@ -143,28 +171,24 @@ static void send_sample(lua_State *L, struct vm *vm, unsigned periods)
     if (co && co->phase == PHASE_CALL)
         report_keep_request(L, vm, p, co->from, co->ref);
 
-    build_map(&b, 6);
-    build_kint(&b, "periods", periods);
-    build_kstring(&b, "child", child);
-    build_kstring(&b, "behavior", h ? h->name : NULL);
-    build_kpid(&b, "pid", &vm->shared->rt->nodes, p->pid);
-
-    build_key(&b, "stack");
+    begin_sample(&b, vm, p, child, h ? h->name : NULL, periods);
     bool runs_users_code = build_stack(&b, L);
     /* dozor's own processes pass encoded records, in which no credential can be recognised. */
     print_message(runs_users_code || (child && *child != '$') ? co : NULL, message, sizeof message);
-    build_kstring(&b, "message", message);
+    finish_sample(&b, vm, message);
+}
 
-    struct pid to = receiver_of(vm->shared);
-    struct msg *m =
-        build_done(&b) || pid_is_none(to) ? NULL : msg_new_copy(MSG_SEND, b.buf->data, b.buf->len);
-    build_fini(&b);
-    if (!m)
-        return;
+void profile_send_c_sample(struct vm *vm, const struct proc *p, const char *name)
+{
+    char frame[sizeof "[C] " + NAME_BYTES_MAX];
+    struct build b = BUILD_EMPTY;
+    snprintf(frame, sizeof frame, "[C] %s", name);
 
-    m->to = to;
-    (void)proc_send(vm->thread, &m); /* a full mailbox loses the sample */
-    msg_free(m);
+    begin_sample(&b, vm, p, p->path, name,
+                 atomic_exchange_explicit(&vm->sampling.c_periods, 0, memory_order_relaxed));
+    build_array(&b, 1);
+    build_cstring(&b, frame);
+    finish_sample(&b, vm, "");
 }
 
 /* Compiled code notices a hook only at the top of its loop, which would then get all the blame. The delay
@@ -227,6 +251,11 @@ void profile_on_signal(const struct carrier *c, struct vm *vm, unsigned periods)
 
     struct sampling *s = &vm->sampling;
     atomic_fetch_add_explicit(&vm->shared->profiler.periods, periods, memory_order_relaxed);
+    if (vm->interrupt.c_process) {
+        atomic_fetch_add_explicit(&s->c_periods, periods, memory_order_relaxed);
+        return;
+    }
+
     lua_Hook present = lua_gethook(vm->L);
     /* A Lua state has only one hook, and a sample must not replace another one. */
     if (!vm->current || hook_active(G(vm->L)) || (present && present != hook))

@@ -83,8 +83,8 @@ end
 local function print_profile(out, profile)
   local form = "%g s on %s: the workers used %s ms of CPU time"
   out(form, profile.seconds, text.plural(#profile.nodes, "node"), text.number(profile.cpu_ms))
-  if profile.lua_ms == 0 then return out ", none of it in Lua code\n" end
-  out(", %s of it in Lua code\n", percent(profile.lua_ms, profile))
+  if profile.lua_ms == 0 then return out ", none of it in Lua code or C callbacks\n" end
+  out(", %s of it in Lua code or C callbacks\n", percent(profile.lua_ms, profile))
 
   local function line_cells(line) return { line.name, text.line(line.source or "", 80) } end
   local function supervisor_cells(supervisor) return { supervisor.name } end

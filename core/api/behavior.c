@@ -682,6 +682,8 @@ bool behavior_spawn(struct dz_host *host, struct thread *t, struct slot *slot, c
     /* Durable behaviours and units run inside a Lua process instead (see activation.h). */
     if (!behavior || behavior->callbacks.save || (s->flags & SPAWN_UNIT))
         return false;
+    if (behaviors_is_stubbed(host->core.vm_shared.behaviors, s->name.s, s->name.len))
+        return false;
 
     struct c_process *c = mem_zalloc(1, sizeof *c);
     if (!c) {

@@ -221,6 +221,14 @@ static int c_behavior(lua_State *L)
     return 1;
 }
 
+/* behavior_set_stubbed(name, is_stubbed) -> true, or nil and an error code */
+static int behavior_set_stubbed(lua_State *L)
+{
+    size_t len;
+    const char *name = vm_check_string(L, 1, "name", &len);
+    return push_outcome(L, behaviors_set_stubbed(behaviors(L), name, len, lua_toboolean(L, 2)));
+}
+
 static void collect(void *names, const char *name, size_t len)
 {
     name_list_add(names, name, len);
@@ -269,6 +277,7 @@ const luaL_Reg lib_behavior[] = {
     {"set_everywhere", set_everywhere},
     {"next_setting", next_setting},
     {"c_behavior", c_behavior},
+    {"behavior_set_stubbed", behavior_set_stubbed},
     {"load_plugin", load_plugin},
     {NULL, NULL},
 };

@@ -21,6 +21,7 @@ int behaviors_init(struct behaviors *b)
     memset(b, 0, sizeof *b);
     smap_init(&b->by_name);
     smap_init(&b->dirs);
+    smap_init(&b->stubbed);
     smap_init(&b->settings);
     list_init(&b->settings_in_order);
     map_init(&b->settings_by_number);
@@ -44,6 +45,7 @@ void behaviors_fini(struct behaviors *b)
         delete (value);
     smap_fini(&b->by_name);
     smap_fini(&b->dirs);
+    smap_fini(&b->stubbed);
 
     it = 0;
     while (smap_next(&b->settings, &it, &name, &value)) {
@@ -63,6 +65,23 @@ int behaviors_add_dir(struct behaviors *b, const char *dir)
     int err = smap_get(&b->dirs, dir, strlen(dir)) ? 0 : smap_put(&b->dirs, dir, strlen(dir), b);
     pthread_mutex_unlock(&b->lock);
     return err;
+}
+
+int behaviors_set_stubbed(struct behaviors *b, const char *name, size_t len, bool is_stubbed)
+{
+    pthread_mutex_lock(&b->lock);
+    smap_remove(&b->stubbed, name, len);
+    int err = is_stubbed ? smap_put(&b->stubbed, name, len, b) : OK;
+    pthread_mutex_unlock(&b->lock);
+    return err;
+}
+
+bool behaviors_is_stubbed(struct behaviors *b, const char *name, size_t len)
+{
+    pthread_mutex_lock(&b->lock);
+    bool is_stubbed = smap_get(&b->stubbed, name, len) != NULL;
+    pthread_mutex_unlock(&b->lock);
+    return is_stubbed;
 }
 
 /* --- sources --- */

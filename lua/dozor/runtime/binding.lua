@@ -10,6 +10,9 @@ local sources = require "dozor.runtime.release.sources"
 
 local M = {}
 
+--- The behaviours with which a test has replaced those in C, by name.
+M.c_stubs = {} ---@type table<string, table>
+
 local function takes_from(behavior)
   if not behavior.handle_call then return false end
   local info = debug.getinfo(behavior.handle_call, "u")
@@ -101,6 +104,8 @@ end
 ---@return function?
 function M.bind(name, is_unit)
   if core.c_behavior(name) then
+    if M.c_stubs[name] then return bind_value(name, M.c_stubs[name], false, is_unit) end
+
     local run = ports.native.wrap(name, is_unit)
     core.behavior_bind(name, 0, run, true, false, true, is_unit)
     return

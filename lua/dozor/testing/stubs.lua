@@ -7,6 +7,7 @@
 
 local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
+local binding = require "dozor.runtime.binding"
 local cluster = require "dozor.cluster"
 local compute_client = require "dozor.compute.client"
 local errors = require "dozor.runtime.errors"
@@ -33,6 +34,7 @@ local function pack(...) return { n = select("#", ...), ... } end
 ---@field fn? integer the index of a function
 ---@field object? integer the index of a table that contains functions
 ---@field fields? table<any, dozor.testing.Shape> the object's fields; omitted if they were already described
+---@field init? dozor.testing.Shape of a stub that can replace a C behaviour: its `init`, see `holding_state`
 
 -- ---------------------------------------------------------------------------------------- the test's side --
 
@@ -73,6 +75,16 @@ local function export(value, numbers)
     shape.fields[key] = export(field, numbers)
   end
   return shape
+end
+
+--- Returns an `init` that keeps the state here, and returns its index in `held`. The changes of the other
+--- callbacks would be lost in a copy of the state.
+local function holding_state(init)
+  return function(...)
+    local state = init(...)
+    held[#held + 1] = state or false
+    return #held
+  end
 end
 
 local function run(msg, from)
@@ -211,6 +223,26 @@ local function replace_behavior(name)
   if type(behavior) == "table" then patch(behavior, name, util.merge({}, behavior)) end
 end
 
+--- Replaces a C behaviour as a whole, also if its plug-in is loaded later. A process's state is a proxy,
+--- which reaches the callbacks as the state that `init` has returned.
+local function replace_c_behavior(name, init)
+  local function set(stub)
+    binding.c_stubs[name] = stub
+    assert(core.behavior_set_stubbed(name, stub ~= nil))
+    if core.c_behavior(name) then core.behavior_forget(name) end
+  end
+
+  local stub = util.merge({}, active[name].value)
+  function stub.init(...)
+    local state = {}
+    numbers[state] = init(...)
+    return state
+  end
+
+  undo[#undo + 1] = set
+  set(stub)
+end
+
 --- Applies one published entry to this Lua state. An entry without a name removes all stubs. If several
 --- simulated nodes stub the same module, each of them uses its own stub.
 ---@param entry { name?: string, node?: string, shape?: dozor.testing.Shape }
@@ -233,6 +265,7 @@ function M.apply(entry)
     else
       replace_module(name)
       replace_behavior(name)
+      if entry.shape.init then replace_c_behavior(name, import(entry.shape.init, node, {})) end
     end
   end
 
@@ -296,6 +329,8 @@ function M.set(name, value)
 
   name = name or HTTP
   stubs[name] = export(value, {})
+  local init = type(value) == "table" and fields_of(value).init
+  if type(init) == "function" then stubs[name].init = export(holding_state(init), {}) end
   publish { name = name, node = core.node(), shape = stubs[name] }
 end
 

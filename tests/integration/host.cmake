@@ -90,6 +90,10 @@ add_library(relay_plugin MODULE ${here}/relay_plugin.c)
 target_include_directories(relay_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
 dz_test(integration/trace COST 30 COMMAND bash ${here}/trace.sh ${dozor} $<TARGET_FILE:relay_plugin>)
 
+add_library(usage_plugin MODULE ${here}/usage_plugin.c)
+target_include_directories(usage_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
+dz_test(integration/usage COMMAND bash ${here}/usage.sh ${dozor} $<TARGET_FILE:usage_plugin>)
+
 add_library(accounts_plugin MODULE ${PROJECT_SOURCE_DIR}/examples/plugin/accounts.c)
 target_include_directories(accounts_plugin PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
 dz_test(integration/plugin LABELS first_tier COMMAND bash ${here}/plugin.sh ${dozor} $<TARGET_FILE:accounts_plugin>)

@@ -13,6 +13,7 @@
 #include "vm/codec/encode.h"
 #include "vm/codec/ident.h"
 #include "vm/hooks/report.h"
+#include "vm/hooks/weigh.h"
 #include "vm/state/error.h"
 #include "vm/state/lib.h"
 #include "vm/state/state.h"
@@ -118,6 +119,14 @@ static int metrics_read(lua_State *L)
         lua_setfield(L, -2, m->spec.name);
     }
     return 1;
+}
+
+/* weigh(list): see weigh_list */
+static int weigh(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TTABLE);
+    weigh_list(vm_state(L), L, 1);
+    return 0;
 }
 
 /* lease_left_ms() -> how long the host's lease stays valid: 0 without one, math.huge if it never expires */
@@ -231,6 +240,7 @@ const luaL_Reg lib_metrics[] = {
     {"metric_update", metric_update},
     {"metric_remove", metric_remove},
     {"metrics_read", metrics_read},
+    {"weigh", weigh},
     {"name_route", name_route},
     {"caller_of", caller_of},
     {"lease_left_ms", lease_left_ms},

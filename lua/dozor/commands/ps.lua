@@ -29,7 +29,7 @@ end
 
 --- Merges the nodes' rankings, and keeps the first `options.limit` entries.
 local function collect(options, only)
-  local found = { list = {}, count = 0, busy = 0 }
+  local found = { list = {}, modules = {}, count = 0, busy = 0 }
   local replies, silent = nodes.query(options.by == "restarts" and "restarts" or "processes", options, only)
   for _, reply in ipairs(replies) do
     found.count = found.count + reply.value.count
@@ -37,6 +37,9 @@ local function collect(options, only)
     for _, info in ipairs(reply.value.list) do
       info.node_id = reply.node
       found.list[#found.list + 1] = info
+    end
+    for title, bytes in pairs(reply.value.modules or {}) do
+      table.insert(found.modules, { score = bytes, node_id = reply.node, name = title, pid = "" })
     end
   end
 
@@ -48,8 +51,11 @@ end
 
 local function score_text(by, score) return by == "memory" and text.bytes(score) or text.number(score) end
 
-local function table_of(options, list)
-  local by = options.by
+--- Modules are not processes, so only this table lists them, and the JSON does not.
+local function table_of(options, found)
+  local by, list = options.by, found.list
+  if found.modules[1] then list = util.top(util.append(found.modules, list), "score", options.limit) end
+
   if by == "restarts" then
     local rows = { { KEYS[by], "child", "last reason" } }
     for _, child in ipairs(list) do
@@ -88,7 +94,7 @@ function M.ps(client)
   if client.options.json then
     client.json(require("dozor.json").list(found.list))
   else
-    client.out(table_of(options, found.list))
+    client.out(table_of(options, found))
     if found.count > #found.list and options.by ~= "restarts" then
       client.out(text.plural(found.count, "process", "processes") .. " in total\n")
     end
@@ -110,7 +116,7 @@ function M.top(client)
     local totals = text.plural(found.count, "process", "processes")
       .. " on "
       .. text.plural(found.nodes, "node")
-    local page = { ("%s  %s\n"):format(text.clock(core.wall_ms()), totals), table_of(options, found.list) }
+    local page = { ("%s  %s\n"):format(text.clock(core.wall_ms()), totals), table_of(options, found) }
     print_missing(function(...) page[#page + 1] = text.format(...) end, found)
 
     local screen = table.concat(page)

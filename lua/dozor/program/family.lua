@@ -1,11 +1,14 @@
---- family.lua - finds a program's processes in /proc, and measures their memory.
+--- family.lua - finds a program's processes in /proc, and measures their memory and CPU time.
 
 local dozor = require "dozor"
 local ffi = require "ffi"
+local util = require "dozor.runtime.util"
 
 ffi.cdef 'int dozor_getpgid(int) __asm__("getpgid");'
 
 local M = {}
+
+local TICKS_PER_SECOND = 100 -- in /proc, on every architecture that dozor supports
 
 M.MEMORY_INTERVAL_MS = 2000
 M.IS_SIMULATED = dozor.sim.seed() ~= nil
@@ -69,7 +72,7 @@ end
 local last_scan = { groups = {}, at = -math.huge }
 
 --- Returns the pids that a process group has recently had. The programs of a worker share one scan of /proc,
---- which is always newer than a program's start and than its previous check.
+--- which is always newer than a program's previous check of max_memory_mb.
 local function recent_members(group)
   if dozor.now() - last_scan.at >= M.MEMORY_INTERVAL_MS / 2 then
     last_scan = { groups = scan_groups(), at = dozor.now() }
@@ -92,8 +95,9 @@ local function family_of(program)
     end
   end
 
-  for _, pid in ipairs(recent_members(program.pid)) do
-    if parent_of(pid, program.pid) then add(pid) end -- it may have exited since the scan
+  -- The program may have started since the scan, and any process may have exited.
+  for _, pid in ipairs(util.append({ program.pid }, recent_members(program.pid))) do
+    if parent_of(pid, program.pid) then add(pid) end
   end
   return family
 end
@@ -108,6 +112,18 @@ function M.memory_of(program, is_exact)
     if is_exact then dozor.sleep(1) end
   end
   return kib * 1024
+end
+
+--- Sums the CPU time of the program's processes, and of the children for which they have waited, in seconds.
+function M.cpu_seconds_of(program)
+  local ticks = 0
+  for pid in pairs(family_of(program)) do
+    local fields = util.words(M.read_proc(pid, "stat"):match "^.*%) (.*)" or "", "%S+") -- after the name
+    for i = 12, 15 do -- utime, stime, cutime and cstime
+      ticks = ticks + tonumber(fields[i] or 0)
+    end
+  end
+  return ticks / TICKS_PER_SECOND
 end
 
 return M

@@ -217,7 +217,9 @@ function M.metrics()
     metrics.define("gauge", "dozor_node_capacity", { help = "The limit of dozor_node_load." }):set(capacity)
   end
 
-  return metrics.read()
+  local all = metrics.read()
+  require("dozor.program.usage").export(all)
+  return all
 end
 
 --- Returns this node's coordinator, if it has one.

@@ -78,9 +78,36 @@ local function sample()
   return seen, samples
 end
 
+--- Adds what each program uses to the score of its process, and lists that process if necessary.
+---@param scores table<dozor.Pid, number>
+local function add_programs(list, scores, limit)
+  for _, info in ipairs(list) do
+    info.score = info.score + (scores[info.pid] or 0)
+    scores[info.pid] = nil
+  end
+
+  local others = {}
+  for pid, score in pairs(scores) do
+    if score > 0 then table.insert(others, { pid = pid, score = score }) end
+  end
+
+  others = util.top(others, "score", limit)
+  local infos = nodes.try_all(others, function(program) return process.info(program.pid) end, NAME_MS)
+  for i, program in ipairs(others) do
+    table.insert(list, util.merge(program, infos[i] or {}))
+  end
+end
+
 --- Lists the processes that are using the CPU. The score is a percentage of one core.
-local function busiest()
+local function busiest(limit)
+  local program_usage = require "dozor.program.usage"
+  local began, before = core.now(), program_usage.cpu_seconds()
   local seen, samples = sample()
+  local took_seconds, programs = (core.now() - began) / 1000, program_usage.cpu_seconds()
+  for pid, seconds in pairs(programs) do
+    programs[pid] = math.max(0, math.floor((seconds - (before[pid] or 0)) * 100 / took_seconds + 0.5))
+  end
+
   local found = { count = #process.processes(), list = {}, silent = 0 }
   local pids = util.sorted_keys(seen)
 
@@ -92,6 +119,8 @@ local function busiest()
     info.score = math.floor(seen[pid] * 100 / samples + 0.5)
     found.list[#found.list + 1] = info
   end
+
+  add_programs(found.list, programs, limit)
   return found
 end
 
@@ -115,16 +144,22 @@ end
 ---@field score number
 ---@field child? string its path, if it is supervised
 
---- Returns the top processes, ranked by mailbox, memory, handled (messages per second) or cpu.
+--- Returns the top processes, ranked by mailbox, memory, handled (messages per second) or cpu. A
+--- program counts for its process. `modules` has the bytes of the large modules, in a ranking by memory.
 ---@param args { by: string, limit: integer }
----@return { count: integer, list: dozor.inspect.RankedProcess[], silent: integer }
+---@return { count: integer, list: dozor.inspect.RankedProcess[], silent: integer, modules: table? }
 function M.processes(args)
   local found
   if args.by == "cpu" then
-    found = busiest()
+    found = busiest(args.limit)
   else
+    local deadline = core.now() + common.QUERY_MS - NAME_MS
     found = rank(args)
-    if args.by == "handled" then
+    if args.by == "memory" then
+      local answered = util.sorted_keys(found.marks) -- only the threads that have replied have marks
+      found.modules = require("dozor.inspect.modules").largest(answered, math.max(1, deadline - core.now()))
+      add_programs(found.list, require("dozor.program.usage").memory(), args.limit)
+    elseif args.by == "handled" then
       -- The rate is the difference between two scans, scaled to one second.
       local began = core.now()
       process.sleep(BUSY_MS)

@@ -1,0 +1,78 @@
+--- usage.lua - lists this node's programs, with their CPU time and memory. /proc is read only on request.
+---
+--- The list is a gauge that is never exported, and whose values are the programs' OS pids. Any worker can
+--- therefore read the list without waiting for another.
+
+local core = require "dozor.core"
+local program_family = require "dozor.program.family"
+local metrics = require "dozor.runtime.metrics"
+local process = require "dozor.process"
+
+local M = {}
+
+local LIST = "dozor_programs"
+local TURN_MS = 5 -- after reading /proc for this long, a request lets the worker's other processes run
+
+--- Lists the calling process's program until that process ends, even if it is killed.
+---@param program { pid: integer }
+function M.add(program)
+  local list = metrics.define("gauge", LIST, { labels = { "pid", "child" }, max_series = 10000 })
+  local labels = { pid = core.self(), child = core.own_path() or "" }
+  core.at_end(function() list:remove(labels) end)
+  list:set(program.pid, labels)
+end
+
+--- Removes the list from the metrics, and returns its series.
+---@param all dozor.inspect.Metric[]
+local function take_list(all)
+  for i, metric in ipairs(all) do
+    if metric.name == LIST then return table.remove(all, i).series end
+  end
+  return {}
+end
+
+--- Returns `measure(program)` for each series of the list, by the pid of the program's dozor process.
+local function measure_all(list, measure)
+  local found, turn_began = {}, core.now()
+  for _, series in ipairs(list) do
+    found[series.labels[1]] = measure { pid = series.cells[1] }
+    if core.now() - turn_began >= TURN_MS then
+      process.sleep(1)
+      turn_began = core.now()
+    end
+  end
+  return found
+end
+
+--- Returns the resident memory of each program and its descendants. May wait.
+---@return table<dozor.Pid, number> bytes
+function M.memory() return measure_all(take_list(metrics.read()), program_family.memory_of) end
+
+--- Returns the CPU time of each program and its descendants. May wait.
+---@return table<dozor.Pid, number> seconds
+function M.cpu_seconds() return measure_all(take_list(metrics.read()), program_family.cpu_seconds_of) end
+
+--- Replaces the list among the metrics with the usage of the programs that are children. May wait.
+---@param all dozor.inspect.Metric[]
+function M.export(all)
+  local list = take_list(all)
+
+  local function add(name, kind, help, measure)
+    local values, series = measure_all(list, measure), {}
+    for _, program in ipairs(list) do
+      local pid, child = unpack(program.labels)
+      if child ~= "" then table.insert(series, { labels = { child }, cells = { values[pid] } }) end
+    end
+
+    local metric = { name = name, type = kind, help = help, labels = { "child" }, buckets = {}, dropped = 0 }
+    metric.series = series
+    if series[1] then table.insert(all, metric) end
+  end
+
+  local help = "CPU time of a program and its descendants (experimental)."
+  add("dozor_program_cpu_seconds", "counter", help, program_family.cpu_seconds_of)
+  help = "Resident memory of a program and its descendants (experimental)."
+  add("dozor_program_memory_bytes", "gauge", help, program_family.memory_of)
+end
+
+return M

@@ -5,68 +5,20 @@
 --- nodes, and the loss and return of an edge node restart nothing in the pipeline. It prints the recovery times.
 
 local dozor = require "dozor"
-local database = require "database"
+local example = require "example"
 local machine = require "machine"
 
-local shell, wait_until = machine.shell, machine.wait_until
+local hosts, start, disconnect = example.hosts, example.start, example.disconnect
+local run, evaluate, wait_until = example.run, example.evaluate, machine.wait_until
 
-local ROOT = arg[0]:match "^(.*)/" .. "/../.."
-local DOZOR = dozor.uv.exepath()
-local NET = "10.99.0"
 local NAMES = { "core1", "core2", "north", "south" } -- in the config's order
 local SITES = { "north", "south" }
 local OTHER_CORE = { core1 = "core2", core2 = "core1" }
 local LINE = "%-8s %-8s %12s %10s"
 
-local folder = assert(dozor.uv.fs_mkdtemp "/tmp/dozor-factory-XXXXXX")
-local hosts, machines, db = {}, {}, nil
-
 local function name_of(node_id) return node_id:match "^[^@]+" end
 
 -- ---------------------------------------------------------------------------------------------- the hosts --
-
-local function start(host)
-  local command = {
-    "FACTORY_NET=" .. NET,
-    "DOZOR_SECRET_FILE=/tmp/secret",
-    ("DOZOR_STORE=postgresql://dozor@%s/postgres"):format(db.machine.ip),
-    DOZOR,
-    "up",
-    "--node",
-    host.name,
-    "cluster.lua",
-  }
-  host:start(command)
-end
-
---- Gives each host a disk with its own copy of the project.
-local function set_up()
-  shell("cd %s && chmod 755 . && umask 077 && openssl rand -hex 32 >secret", folder)
-  shell("cp -r %s/examples/factory %s", ROOT, folder)
-  shell("cd %s/factory && cc -shared -fPIC -I%s/core/include parser.c -o parser.so", folder, ROOT)
-  database.prepare(folder)
-  db = database.new("db", folder)
-  machines[1] = db.machine
-  db:start()
-
-  for n, name in ipairs(NAMES) do
-    local host = machine.new(name, folder, NET .. "." .. n)
-    host:add_disk(folder, folder .. "/factory")
-    hosts[name] = host
-    table.insert(machines, host)
-  end
-  for _, name in ipairs(NAMES) do
-    start(hosts[name])
-  end
-end
-
-local function disconnect(host)
-  local paths = {}
-  for _, other in ipairs(machines) do
-    if other ~= host then table.insert(paths, { host, other }) end
-  end
-  machine.cut(paths)
-end
 
 local PLUGS = {
   { name = "network", pull = disconnect, restore = machine.heal },
@@ -84,16 +36,6 @@ local PLUGS = {
 }
 
 -- ----------------------------------------------------------------------------------------------- queries --
-
---- Runs a command of dozor on a host, and returns its output. Raises if it fails.
-local function run(host, words) return host:run(DOZOR .. " " .. words) end
-
---- Returns the value of a Lua expression on a host's node, or nil if that fails, as it may during a failover.
-local function evaluate(host, expression)
-  local ok, output = pcall(run, host, ("shell <<'LUA'\nprint(dozor.json.encode(%s))\nLUA\n"):format(expression))
-  local value = ok and dozor.json.decode(output)
-  return value ~= dozor.json.null and value or nil
-end
 
 --- Returns the stages' `pids` as a string, and the parser's `node`, if all stages run and none is on `lost`.
 local function pipeline(host, lost)
@@ -185,7 +127,6 @@ local function unplug(plug, name)
 end
 
 local function play()
-  set_up()
   await_whole(hosts.core1)
   print(LINE:format("host", "plug", "recovery ms", "return ms"))
   for _, plug in ipairs(PLUGS) do
@@ -197,13 +138,4 @@ local function play()
   end
 end
 
-local ok, err = pcall(play)
-for _, one in ipairs(machines) do
-  one:kill_all()
-end
-if ok then
-  shell("rm -rf %s", folder)
-else
-  print(("FAILED: %s\nthe logs are in %s"):format(tostring(err), folder))
-end
-dozor.shutdown(ok and 0 or 1)
+example.test("factory", "parser", NAMES, play)

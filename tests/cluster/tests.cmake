@@ -3,6 +3,7 @@ dz_test(cluster/stores LABELS release_only COST 30 COMMAND ${CMAKE_CURRENT_LIST_
 if(NOT DOZOR_SANITIZE AND NOT DOZOR_COVERAGE)
   dz_test(cluster/short COST 200 PROCESSORS 2 COMMAND ${CMAKE_CURRENT_LIST_DIR}/run --program ${dozor} --short)
   dz_test(cluster/factory COST 100 COMMAND ${CMAKE_CURRENT_LIST_DIR}/run --program ${dozor} --factory)
+  dz_test(cluster/fleet COST 30 COMMAND ${CMAKE_CURRENT_LIST_DIR}/run --program ${dozor} --fleet)
 endif()
 
 # The program that pretends to be the next version; see next.c.

@@ -108,6 +108,10 @@ dz_test(example/factory_reload COST 50 PROCESSORS 2
   COMMAND bash ${here}/factory_reload.sh ${dozor} $<TARGET_FILE:factory_parser>)
 dz_test(example/healthy LABELS release_only COST 60 PROCESSORS 2 COMMAND bash ${here}/healthy.sh ${dozor} $<TARGET_FILE:factory_parser>)
 
+add_library(fleet_decoder MODULE ${PROJECT_SOURCE_DIR}/examples/fleet/decoder.c)
+target_include_directories(fleet_decoder PRIVATE ${PROJECT_SOURCE_DIR}/core/include)
+dz_test(example/fleet LABELS release_only COMMAND bash ${here}/fleet.sh ${dozor} $<TARGET_FILE:fleet_decoder>)
+
 foreach(plugin sensor server)
   add_library(gateway_${plugin} MODULE ${PROJECT_SOURCE_DIR}/examples/gateway/${plugin}.c)
   target_include_directories(gateway_${plugin} PRIVATE ${PROJECT_SOURCE_DIR}/core/include)

@@ -588,6 +588,8 @@ the_units_leave_programs_to_their_supervisors() {
   for unit in ordered.service "$packaged_unit"; do
     grep -qx KillMode=mixed "$unit" || fail "$unit signals all programs at once"
     grep -qx OOMPolicy=continue "$unit" || fail "$unit stops when one program runs out of memory"
+    ! grep -q ^SystemCallFilter= "$unit" || grep -qx SystemCallErrorNumber=EPERM "$unit" ||
+      fail "$unit kills a program that only probes for a system call"
   done
 }
 

@@ -27,6 +27,11 @@ it("an answer has a result, a null or an error, with its members in any order", 
   equal(rest, "")
 end)
 
+it("an error without an id is reported with its code, but not with its message", function()
+  local found, rest = split '{"jsonrpc":"2.0","id":null,"error":{"code":-32700,"message":"cannot parse hunter2"}}\n'
+  equal({ found, rest }, { { { defect = 'it has the error code -32700 and no "id"' } }, "" })
+end)
+
 it("an answer may begin with a byte order mark", function()
   equal({ split('\u{feff}{"jsonrpc":"2.0","id":1,"result":2}\r\n', 2) }, { { { id = 1, result = 2 } }, "" })
 end)

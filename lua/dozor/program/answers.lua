@@ -37,6 +37,11 @@ local function answer_of(message)
   if message.jsonrpc == nil or is_given(message.method) then return nil end
 
   local id = message.id
+  local code = type(message.error) == "table" and message.error.code
+  if not is_given(id) and type(code) == "number" then -- the program could not read the id of a request
+    return { defect = ('it has the error code %s and no "id"'):format(code) }
+  end
+
   if type(id) ~= "number" then
     local number = type(id) == "string" and tonumber(id:match "^%d+$") or nil
     return { id = number, defect = 'its "id" is not the number of a call' }

@@ -153,6 +153,7 @@ full_disk_delays_replies_but_loses_none() {
 # Adds a line to the file $FLUSHES for each flush: the inode of the flushed file, and its size.
 write note_flushes.c <<'C'
 #define _GNU_SOURCE
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -167,6 +168,10 @@ static int flush(long number, int fd)
     if (fstat(fd, &file) != 0 || dprintf(log, "%llu %lld\n", (unsigned long long)file.st_ino, (long long)file.st_size) < 0)
         abort();
     close(log);
+    if (S_ISDIR(file.st_mode) && getenv("DIRECTORY_ERRNO")) {
+        errno = atoi(getenv("DIRECTORY_ERRNO"));
+        return -1;
+    }
     return (int)syscall(number, fd);
 }
 
@@ -774,6 +779,17 @@ backup_contains_acknowledged_changes_and_does_not_block_the_agent() {
   expect out "answer 43"
 }
 
+a_restore_accepts_a_directory_that_cannot_be_flushed() {
+  local einval=22 ebadf=9 eio=5 errno
+  run 0 "$dozor" run --store "$work/unflushed" "$work/count.lua" 1
+  for errno in $einval $ebadf $eio; do
+    mkdir "$work/unflushed-$errno"
+    DIRECTORY_ERRNO=$errno noting_flushes unflushed run $((errno == eio ? 2 : 0)) \
+      "$dozor" state restore "$work/unflushed/count.db" --store "$work/unflushed-$errno/count.db"
+  done
+  expect err "EIO"
+}
+
 backup_of_a_cluster_without_a_shared_store_needs_a_node() {
   export XDG_RUNTIME_DIR="$work/run"
   mkdir -p "$XDG_RUNTIME_DIR" "$work/each"
@@ -801,6 +817,7 @@ LUA
 }
 
 run_tests \
+  a_restore_accepts_a_directory_that_cannot_be_flushed \
   backup_of_a_cluster_without_a_shared_store_needs_a_node \
   backup_contains_acknowledged_changes_and_does_not_block_the_agent \
   every_checkpointed_child_that_is_killed_for_memory_is_reported \

@@ -27,6 +27,7 @@ local EWOULDBLOCK, EEXIST = 11, 17
 local O_TMPFILE = 0x400000 + (ffi.arch == "arm64" and 0x4000 or 0x10000)
 local FILE_MODE, FOLDER_MODE = tonumber("666", 8), tonumber("777", 8) -- the umask applies
 local LACKS_TMPFILE = { ENOTSUP = true, EISDIR = true } -- see open(2)
+local LACKS_DIRECTORY_FSYNC = { EINVAL = true, EBADF = true } -- as on some shared folders and SMB mounts
 local HIDDEN_NAME, HIDDEN_PATTERN = "%s/.dozor-upload-%.0f", "^%.dozor%-upload%-%d+$"
 local ENTRIES_PER_TURN = 1000
 local DESCRIPTOR_SHARE = 0.75 -- uploads leave the rest of the node's descriptors to its other work
@@ -84,10 +85,11 @@ local function adopt(fd, hidden)
   return file
 end
 
---- Runs a function of `uv` on libuv's threads, and returns its result. A simulation has no such threads.
+--- Runs a function of `uv` on libuv's threads, and returns its result and its failure. A simulation has no such
+--- threads.
 ---@param file dozor.http.SpoolFile stays open meanwhile
-local function run(file, operation, ...)
-  if core.simulated then return checked(operation(...)) end
+local function attempt(file, operation, ...)
+  if core.simulated then return operation(...) end
 
   local function on_finished()
     file.is_busy = false
@@ -105,8 +107,10 @@ local function run(file, operation, ...)
     checked(operation(unpack(arguments)))
     file.is_busy = true
   end, "infinity")
-  return checked(not failure and result, failure)
+  return not failure and result, failure
 end
+
+local function run(file, operation, ...) return checked(attempt(file, operation, ...)) end
 
 -- ------------------------------------------------------------------------------------------------ folders --
 
@@ -249,7 +253,9 @@ function M.save(file, folder, name)
     run(file, uv.fs_rename, file.hidden, path)
     uv.fs_unlink(file.hidden) -- a rename does nothing if the file already has that name
     file.hidden = nil
-    run(directory, uv.fs_fsync, directory.fd)
+
+    local is_flushed, failure = attempt(directory, uv.fs_fsync, directory.fd)
+    checked(is_flushed or LACKS_DIRECTORY_FSYNC[failure:match "^%u+"], failure)
   end)
 
   M.release(directory)

@@ -68,11 +68,11 @@ end
 
 local function directory_of(path) return path:match "^(.+)/" or path:match "^/" or "." end
 
---- Flushes a file or directory. SQLite must not have it open, because closing any descriptor of a file
---- releases SQLite's locks on that file.
-local function flush(path)
+--- Flushes a directory, unless its file system cannot do that.
+local function flush_directory(path)
   local fd = open(path, "r")
-  result_or_raise(path, luv.fs_fsync(fd))
+  local ok, err, code = luv.fs_fsync(fd)
+  result_or_raise(path, ok or code == "EINVAL" or code == "EBADF", err)
   luv.fs_close(fd)
 end
 
@@ -277,7 +277,7 @@ local function open_for_queries(settings)
 
   function engine.close()
     if db then db:close() end
-    if fd then luv.fs_close(fd) end -- last; see `flush`
+    if fd then luv.fs_close(fd) end -- last, because it releases SQLite's locks on the file
     db, fd = nil, nil
   end
 
@@ -320,7 +320,7 @@ local function open_records(store, settings)
   refuse_truncated(path)
 
   local db = sqlite.open(settings)
-  store.fd = open(path, "r") -- never closed; see `flush`
+  store.fd = open(path, "r") -- never closed, because that would release SQLite's locks on the file
   refuse_foreign_log(store)
 
   -- A replacement agent leaves the setup to its first commit, which is retried if the disk is full.
@@ -421,7 +421,7 @@ local function copy(db, file, finish)
     db:copy_to(partial)
     result_or_raise(file, luv.fs_fsync(fd))
     finish(partial)
-    flush(directory_of(file))
+    flush_directory(directory_of(file))
   end)
   db:close()
   if ok then return end

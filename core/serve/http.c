@@ -354,6 +354,10 @@ static void build_target(struct build *b, const struct target *t)
 
     build_key(b, "query");
     build_query(b, t->query, t->query_len);
+    if (t->query_len > 0) {
+        build_key(b, "raw_query");
+        build_string(b, t->query, t->query_len);
+    }
 }
 
 static void build_name(struct build *b, const char *s, size_t len)
@@ -476,7 +480,7 @@ static void build_message(struct build *b, const struct http *h, struct parsed *
     bool json = len > 0 && !h->skips_json && is_json(h);
 
     struct target target = split_target(text_of(h, h->target), h->target.len);
-    build_map(b, 5u + json + target.is_escaped + h->is_upload);
+    build_map(b, 5u + json + target.is_escaped + (target.query_len > 0) + h->is_upload);
     if (h->is_upload)
         build_kbool(b, "has_unread_body", true);
     build_kstring(b, "method", llhttp_method_name(h->parser.method));
@@ -626,7 +630,7 @@ static struct websocket *find_upgrade(const struct http *h)
         return NULL;
 
     struct origin_headers headers = {value_of(h, "origin"), value_of(h, "host"),
-                                     value_of(h, "x-forwarded-host")};
+                                     value_of(h, "x-forwarded-host"), value_of(h, "forwarded")};
     struct websocket *upgrade = websocket_new(text_of(h, key->value), KEY_TEXT);
     if (upgrade)
         upgrade->is_foreign = origin_is_foreign(&headers);

@@ -28,7 +28,7 @@ enum http_upload {
     UPLOAD_MALFORMED,
 };
 
-/* Like stream_read. The message is { method=, path=, query=, headers=, body= [, json=] }. `handler` is a set
+/* Like stream_read. The message is { method=, path=, query=, headers=, body=, ... }. `handler` is a set
  * of enum http_handler. Sets *upgrade if the request asks for a WebSocket upgrade.
  *
  * The message of an upload has `has_unread_body` and an empty body. *request then remains set, and further

@@ -20,7 +20,7 @@ static bool remove_prefix(struct str *text, struct str prefix)
     return true;
 }
 
-/* Returns the name in "name" or "name:port", which is "localhost" for a loopback address. */
+/* Returns the name in "name" or "name:port", without a final dot. It is "localhost" for a loopback address. */
 static struct str host_name(struct str authority)
 {
     size_t digits_at = authority.len;
@@ -29,19 +29,34 @@ static struct str host_name(struct str authority)
 
     bool has_port = digits_at > 0 && authority.s[digits_at - 1] == ':';
     struct str name = {authority.s, has_port ? digits_at - 1 : authority.len};
+    if (name.len > 0 && name.s[name.len - 1] == '.')
+        name.len--;
+
     bool is_loopback = is_same(name, LITERAL("127.0.0.1")) || is_same(name, LITERAL("[::1]"));
     return is_loopback ? LITERAL("localhost") : name;
 }
 
-/* True if an element of the comma-separated list has this host name. */
-static bool lists_host(struct str list, struct str name)
+/* True if the element consists of the prefix and this host name, which may be quoted. */
+static bool names_host(struct str element, struct str prefix, struct str name)
+{
+    if (!remove_prefix(&element, prefix))
+        return false;
+
+    if (element.len >= 2 && element.s[0] == '"' && element.s[element.len - 1] == '"')
+        element = (struct str){element.s + 1, element.len - 2};
+    return is_same(host_name(element), name);
+}
+
+/* True if `names_host` holds for any element of the list. */
+static bool lists_host(struct str list, struct str prefix, struct str name)
 {
     size_t begin = 0;
     for (size_t at = 0; at <= list.len; at++) {
-        if (at < list.len && !strchr(", \t", list.s[at]))
+        if (at < list.len && !strchr(",; \t", list.s[at]))
             continue;
 
-        if (at > begin && is_same(host_name((struct str){list.s + begin, at - begin}), name))
+        size_t len = at - begin;
+        if (len > 0 && names_host((struct str){list.s + begin, len}, prefix, name))
             return true;
         begin = at + 1;
     }
@@ -55,5 +70,7 @@ bool origin_is_foreign(const struct origin_headers *headers)
         return is_same(rest, LITERAL("null"));
 
     struct str name = host_name(rest);
-    return !lists_host(headers->host, name) && !lists_host(headers->forwarded_host, name);
+    return !lists_host(headers->host, LITERAL(""), name) &&
+           !lists_host(headers->forwarded_host, LITERAL(""), name) &&
+           !lists_host(headers->forwarded, LITERAL("host="), name);
 }

@@ -13,10 +13,11 @@ struct origin_headers {
     struct str origin;
     struct str host;
     struct str forwarded_host; /* X-Forwarded-Host, which a page cannot set; a list after several proxies */
+    struct str forwarded;      /* Forwarded (RFC 7239), whose parameters `host` mean the same */
 };
 
-/* True if the origin is "null", or an http or https origin whose host name is in neither of the other
- * headers. Ports and case are ignored, and localhost, 127.0.0.1 and [::1] are one name. Any other scheme
+/* True if the origin is "null", or an http or https origin whose host name is in none of the other headers.
+ * Ports, case and a final dot are ignored, and localhost, 127.0.0.1 and [::1] are one name. Any other scheme
  * belongs to an installed app, so the result is false, as it is without an origin. */
 bool origin_is_foreign(const struct origin_headers *headers);
 

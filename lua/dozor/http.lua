@@ -98,6 +98,12 @@ function M.close(code, reason)
   return { [KIND] = "close", status = code, body = reason }
 end
 
+---@param text? string
+function M.decode_form(text)
+  if text ~= nil and type(text) ~= "string" then check.fail_secret("text", "a string or nil", text) end
+  return require("dozor.http.forms").decode(text or "")
+end
+
 function M.allow_origin() core.allow_origin() end
 
 ---@param headers? table<string, string|number|string[]>

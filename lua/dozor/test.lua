@@ -207,11 +207,8 @@ local function parse_target(request, target)
   local path, query = target:match "^([^?#]*)%??([^#]*)"
   request.path = path == "" and "/" or unescaped(path)
   request.raw_path = path:find "%%" and path or nil
-
-  request.query = {}
-  for name, value in query:gsub("+", " "):gmatch "([^&=]+)=?([^&]*)" do
-    request.query[unescaped(name)] = unescaped(value)
-  end
+  request.raw_query = query ~= "" and query or nil
+  request.query = require("dozor.http.forms").decode(query)
   return request
 end
 

@@ -1,4 +1,4 @@
-/* multipart.c - fuzzes the parser of forms, which is written in Lua. multipart.lua reads the input and has the
+/* multipart.c - fuzzes the parsers of forms, which are written in Lua. multipart.lua reads the input and has the
  * checks. All inputs share one Lua state. */
 #include <lauxlib.h>
 #include <lua.h>
@@ -42,7 +42,7 @@ static void begin(void)
     FUZZ_CHECK(atexit(end) == 0);
 
     check_status(luaL_loadfile(state, DRIVER));
-    lua_pushstring(state, PARSER);
+    lua_pushstring(state, MODULES);
     check_status(lua_pcall(state, 1, 1, 0));
     lua_sethook(state, count_step, LUA_MASKLINE, 0);
 }

@@ -436,6 +436,11 @@ int main(int argc, char **argv)
     seed_text("multipart",
               "\1multipart/form-data;boundary=-\nbefore\r\n---\r\ncontent-disposition:x;name=f;"
               "filename*=UTF-8''%c4%8d\r\nContent-Transfer-Encoding: 8bit\r\n\r\n\r\n-----after");
+    seed_text("multipart",
+              "\xffmultipart/form-data;boundary=b\n--b\r\ncontent-disposition:x;name=t\r\n\r\n1\r\n"
+              "--b\r\ncontent-disposition:x;name=f;filename=\r\n\r\n\r\n"
+              "--b\r\ncontent-disposition:x;name=t\r\n\r\n2\r\n--b--");
+    seed_text("multipart", "\1application/x-www-form-urlencoded\na=1&a=%2b+%zz&&b&=c=d&%61=%");
     seed("tls", "\5\1\x60\2\xff\3\4\7\7\2\1\5\7\6", 14); /* TLS 1.3: data, key updates and both ends' close */
     seed("tls", "\6\1\1\4\7\2\x80\0\0\3abc", 13); /* TLS 1.2: a renegotiation, and bytes that are no record */
     seed("tls", "\3\7\7\0\0\6\x14\3\3\0\1\1\7", 13);     /* a record in the middle of the handshake */

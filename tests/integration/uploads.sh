@@ -13,6 +13,7 @@ write_routes() { # write_routes VERSION [HANDLE_CALL]
 local dozor = require "dozor"
 local function save_all(request)
   local lines = { "version $1", request.form.title }
+  table.insert(lines, request.form_lists.tag and table.concat(request.form_lists.tag, "+"))
   for i, file in ipairs(request.files) do
     file:save(tostring(i))
     table.insert(lines, file.name)
@@ -60,9 +61,12 @@ a_form_from_curl_arrives_whole_over_tls() {
   write_routes 1
   serve 'tls = { cert = "pem", key = "pem" }'
 
-  put /files -F 'doc=@scan;filename=my "č" scan.pdf' -F title=Příliš -F doc=@pem
-  got 200 'version 1|Příliš|my "č" scan.pdf|pem'
+  put /files -F 'doc=@scan;filename=my "č" scan.pdf' -F tag=b -F title=Příliš -F doc=@pem -F tag=a
+  got 200 'version 1|Příliš|b+a|my "č" scan.pdf|pem'
   cmp scan files/1 && cmp pem files/2 || fail "the files differ"
+
+  put /files -F docs=@pem,pem
+  got 400 "several files in one part"
 }
 
 memory_does_not_grow_with_the_body() {

@@ -220,7 +220,7 @@ describe("http_server", function()
     equal({ status, headers["content-type"] }, { 200, "application/json" })
     equal(dozor.json.decode(body), {
       method = "GET", path = "/echo", query = { a = "1", b = "x y z", c = "" }, route = "GET /echo", params = {}, body = "",
-      headers = { host = "spec", ["x-two"] = "a, b", cookie = "c=1; d=2", empty = "" },
+      headers = { host = "spec", ["x-two"] = "a, b", cookie = "c=1; d=2", empty = "" }, raw_query = "a=1&b=x%20y+z&&c",
     })
     stop(server)
   end)
@@ -931,6 +931,12 @@ describe("dozor.http.files", function()
     assert(ok, err)
   end
 
+  local function write(path, mode, text)
+    local file = assert(io.open(path, mode))
+    file:write(text)
+    file:close()
+  end
+
   local function is_open(top)
     local folder = dozor.uv.fs_scandir "/proc/self/fd"
     for fd in function() return dozor.uv.fs_scandir_next(folder) end do
@@ -948,6 +954,77 @@ describe("dozor.http.files", function()
       equal({ status, headers.location, (select(3, get(c, "/s/sub/"))) }, { 301, "./sub/", "below" })
       equal({ select(3, get(c, "/s/in.css")), (select(3, get(c, "/s/empty"))) }, { "home", "" })
       equal(select(2, receive(c:send "HEAD /s/big HTTP/1.1\r\nHost: spec\r\n\r\n", true))["content-length"], tostring(#big))
+    end)
+  end)
+
+  it("keeps the query when it redirects to a folder", function()
+    with_files(function(port)
+      equal(select(2, get(client.connect(port), "/s/sub?a=1&a=%20")).location, "./sub/?a=1&a=%20")
+    end)
+  end)
+
+  it("checks If-Match and If-None-Match", function()
+    with_files(function(port)
+      local c = client.connect(port)
+      local etag = select(2, get(c, "/s/")).etag
+      for header, status in pairs {
+        ["If-Match: *"] = 200, ['If-Match: "old", ' .. etag] = 200, ['If-Match: "old"'] = 412, ["If-Match: W/" .. etag] = 412,
+        ["If-None-Match: *"] = 304, ["If-None-Match: W/" .. etag] = 304, ['If-None-Match: "old"'] = 200,
+        ['If-Match: "old"\r\nIf-None-Match: *'] = 412, ["If-None-Match: *\r\nRange: bytes=1-"] = 304,
+      } do
+        equal({ header, (get(c, "/s/", header .. "\r\n")) }, { header, status })
+      end
+    end)
+  end)
+
+  it("gives another ETag to a changed file that has the same size and mtime", function()
+    with_files(function(port, _, top)
+      local c, path = client.connect(port), top .. "/www/index.html"
+      local function release(text)
+        write(path, "wb", text)
+        assert(dozor.uv.fs_utime(path, 1, 1))
+        return select(2, get(c, "/s/")).etag
+      end
+
+      local old = release "1f3a"
+      wait_until(function() return release "77b0" ~= old end) -- the kernel's clock for files advances in ticks
+      equal(select(3, get(c, "/s/", "If-None-Match: " .. old .. "\r\n")), "77b0")
+    end)
+  end)
+
+  it("serves one range of a file, and keeps the connection", function()
+    with_files(function(port, _, top)
+      local c, size = client.connect(port), #big
+      local whole = select(2, receive(c:send "HEAD /s/big HTTP/1.1\r\nHost: spec\r\nRange: bytes=0-1\r\n\r\n", true))
+      equal({ whole["accept-ranges"], whole["content-length"] }, { "bytes", tostring(size) })
+
+      for range, span in pairs {
+        ["bytes=0-1"] = { 0, 1 }, ["Bytes=5-5"] = { 5, 5 }, ["bytes=7-300007"] = { 7, 300007 },
+        ["bytes=-300000"] = { size - 300000, size - 1 }, ["bytes=9000001-"] = { 9000001, size - 1 },
+        ["bytes=9500000-" .. ("9"):rep(400)] = { 9500000, size - 1 },
+      } do
+        local status, headers, body = get(c, "/s/big", ("Range: %s\r\nIf-Range: %s\r\n"):format(range, whole.etag))
+        equal({ range, status, headers["content-range"] }, { range, 206, ("bytes %d-%d/%d"):format(span[1], span[2], size) })
+        truthy(body == big:sub(span[1] + 1, span[2] + 1))
+      end
+      equal(select(3, get(c, "/s/", "Range: bytes=-99\r\n")), "home")
+      wait_until(function() return not is_open(top) end)
+    end)
+  end)
+
+  it("responds with 416 to a range after the end, and with the whole file to one that it cannot use", function()
+    with_files(function(port)
+      local c = client.connect(port)
+      for _, range in ipairs { "4-", "9-12", "-0", ("9"):rep(400) .. "-" } do
+        local status, headers = get(c, "/s/", ("Range: bytes=%s\r\n"):format(range))
+        equal({ range, status, headers["content-range"] }, { range, 416, "bytes */4" })
+      end
+
+      for _, range in ipairs { "bytes=0-1,3-", "bytes=2-1", "bytes=-", "bytes=a-", "lines=0-1", 'bytes=1-\r\nIf-Range: "old"' } do
+        local status, _, body = get(c, "/s/", ("Range: %s\r\n"):format(range))
+        equal({ range, status, body }, { range, 200, "home" })
+      end
+      equal((get(c, "/s/empty", "Range: bytes=-5\r\n")), 200)
     end)
   end)
 
@@ -1031,12 +1108,6 @@ describe("dozor.http.files", function()
     c:send(GET:format "/s/big")
     wait_until(function() return is_open(top) end)
     return c
-  end
-
-  local function write(path, mode, text)
-    local file = assert(io.open(path, mode))
-    file:write(text)
-    file:close()
   end
 
   it("closes the connection early if a large file shrinks", function()

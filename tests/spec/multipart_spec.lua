@@ -1,5 +1,7 @@
---- multipart_spec.lua - the parser of forms. uploads_spec.lua tests the routes that use it.
+--- multipart_spec.lua - the parsers of forms. uploads_spec.lua tests the routes that use them.
 
+local dozor = require "dozor"
+local forms = require "dozor.http.forms"
 local multipart = require "dozor.http.multipart"
 local seed = require "support.seed"
 
@@ -62,6 +64,45 @@ local function random_form()
   return body .. "--", boundary, parts
 end
 
+local function add(form, lists, name, value)
+  form[name], lists[name] = value, lists[name] or {}
+  table.insert(lists[name], value)
+end
+
+describe("dozor.http.decode_form", function()
+  local decode_form = dozor.http.decode_form
+
+  it("returns the last value and all the values of random fields", function()
+    local function encode(text)
+      return (text:gsub("%W", function(char) return char == " " and pick { "+", "%20" } or ("%%%02X"):format(char:byte()) end))
+    end
+
+    for number = seed(1), seed(1) + 199 do
+      math.randomseed(number)
+      local fields, form, lists = {}, {}, {}
+      for i = 1, math.random(0, 8) do
+        local name, value = pick { "a", "b[]", "č =&", "" }, random_text({ "x", " ", "+", "%", "41", "&", "=", "\0", "\255" }, 5)
+        fields[i] = encode(name) .. "=" .. encode(value)
+        add(form, lists, name, value)
+      end
+      equal({ number, decode_form(table.concat(fields, "&")) }, { number, form, lists })
+    end
+  end)
+
+  it("reads untidy text as the server reads a query", function()
+    dozor.behaviors.register("spec_query", { init = function() return {} end, handle_call = function(request) return request end })
+    for _, text in ipairs { "a=1&&a=2&", "flag&=x&b=c=d", "p=100%&q=%zz%4&r=%2B+", "a;b=1" } do
+      local request = require("dozor.test").request("spec_query", "GET /?" .. text).json
+      equal({ request.raw_query, request.query }, { text, (decode_form(text)) })
+    end
+  end)
+
+  it("takes nil for no fields, and refuses other types", function()
+    equal({ decode_form(nil) }, { {}, {} })
+    raises("bad_argument", decode_form, { a = "1" })
+  end)
+end)
+
 describe("a form", function()
   it("has the same random parts however it is split, and is refused if it is cut short", function()
     for number = seed(1), seed(1) + 499 do
@@ -102,8 +143,44 @@ describe("a form", function()
       [("x"):rep(20000) .. "\r\n" .. with_head(named)] = "before its first boundary",
       ["--b\r\n" .. named .. "\r\n" .. with_head(named)] = "without an empty line",
       ["--bx\r\n" .. named .. "\r\n\r\n\r\n--b--"] = "contains its boundary",
+      [with_head(named .. "\r\nContent-Type: Multipart/Mixed; boundary=c")] = "several files in one part",
+      [with_head(named):gsub("\r", "")] = "must end with CRLF",
+      ["\n" .. with_head(named)] = "must end with CRLF",
+      ["\u{feff}--b\r\n" .. named .. "\r\n\r\nlost\r\n" .. with_head(named)] = "such as a BOM",
     } do
       contains(raises("invalid_input", parse, body, "b").message, reason)
+    end
+  end)
+
+  it("may have a file of the type multipart/mixed", function()
+    local parts = parse(with_head "Content-Disposition: form-data; name=f; filename=a\r\nContent-Type: multipart/mixed", "b")
+    equal(parts, { { field = "f", name = "a", content_type = "multipart/mixed", body = "x" } })
+  end)
+
+  it("keeps every value of random fields at its limits, and is refused if a limit is one lower", function()
+    for number = seed(1), seed(1) + 199 do
+      math.randomseed(number)
+      local body, boundary, parts = random_form()
+      local limits, form, lists = { parts = #parts, files = 0, text_bytes = 0 }, {}, {}
+      for _, part in ipairs(parts) do
+        if not part.name then
+          add(form, lists, part.field, part.body)
+          limits.text_bytes = limits.text_bytes + #part.field + #part.body
+        elseif part.name ~= "" or part.body ~= "" then
+          limits.files = limits.files + 1
+        end
+      end
+
+      local function receive()
+        local pieces = { body }
+        return forms.receive(function() return table.remove(pieces) end, boundary, limits, function() return tostring end)
+      end
+      equal({ number, receive() }, { number, form, lists })
+      for name, words in pairs { parts = "parts", files = "files", text_bytes = "text fields" } do
+        limits[name] = limits[name] - 1
+        if limits[name] >= 0 then contains(raises("too_large", receive).message, words) end
+        limits[name] = limits[name] + 1
+      end
     end
   end)
 

@@ -123,6 +123,31 @@ describe("an upload route", function()
     contains(put(site, "/save/a", { form = {} }).body, '"files":[]')
   end)
 
+  case("keeps every value of a repeated field", function(site)
+    function site.handle(request) return { request.form, request.form_lists } end
+    local reply = put(site, "/with", { form = { tag = { "b", "", "a" }, title = "t" } }).json
+    equal(reply, { { tag = "a", title = "t" }, { tag = { "b", "", "a" }, title = { "t" } } })
+    raises("bad_argument", put, site, "/with", { form = { tag = { "a", 1 } } })
+  end)
+
+  case("saves in a folder that cannot be flushed, but reports any other failure of a flush", function(site)
+    local function status_with(code, kind)
+      local function fail(fsync, fd, callback)
+        if uv.fs_fstat(fd).type ~= kind then return fsync(fd, callback) end
+        if not callback then return nil, code .. ": it has failed", code end
+        return uv.fs_fstat(fd, function() callback(code .. ": it has failed") end)
+      end
+
+      local status
+      replacing("fs_fsync", fail, function() status = put(site, "/save/a", { body = "x" }).status end)
+      return status
+    end
+
+    expect_crashes { "cannot store an upload" }
+    equal({ status_with("EINVAL", "directory"), status_with("EBADF", "directory") }, { 200, 200 })
+    equal({ status_with("EIO", "directory"), status_with("EINVAL", "file") }, { 500, 500 })
+  end)
+
   case("refuses what exceeds its limits, and says which", function(site)
     local function refusal(options)
       local response = put(site, "/save/a", options)
@@ -131,11 +156,17 @@ describe("an upload route", function()
     end
 
     local fields = {}
-    for i = 1, 100 do
+    for i = 1, 1000 do
       fields["f" .. i] = ""
     end
+    local files, blanks = {}, {}
+    for i = 1, 101 do
+      files[i], blanks[i] = { field = "f", name = "a", body = "" }, ""
+    end
     equal(put(site, "/save/a", { form = fields }).status, 200)
-    contains(refusal { form = fields, files = { { field = "f", name = "a", body = "" } } }, "more than 100 parts")
+    contains(refusal { form = fields, files = { { field = "f", name = "a", body = "" } } }, "more than 1000 parts")
+    contains(refusal { form = { [("n"):rep(16000)] = { unpack(blanks, 1, 66) } } }, "text fields")
+    contains(refusal { files = files }, "more than 100 files")
     contains(refusal { form = { a = ("x"):rep(2 ^ 20), b = "x" } }, "text fields")
     contains(refusal { body = ("x"):rep(2e6 + 1) }, "exceeds 2000000 bytes")
     equal(put(site, "/save/a", { form = {}, headers = { ["content-encoding"] = "gzip" } }).status, 415)

@@ -124,7 +124,8 @@ static int open_without_links(const char *path, char *name, struct stat *status)
     return -1;
 }
 
-/* open_plain_file(folder, name) -> the descriptor, the size, and the seconds and nanoseconds of the mtime */
+/* open_plain_file(folder, name) -> the descriptor, the size, and the seconds and nanoseconds of the mtime and
+ * of the ctime */
 static int open_plain_file(lua_State *L)
 {
     char path[PATH_MAX];
@@ -149,16 +150,19 @@ static int open_plain_file(lua_State *L)
     lua_pushinteger(L, status.st_size);
     lua_pushinteger(L, status.st_mtim.tv_sec);
     lua_pushinteger(L, status.st_mtim.tv_nsec);
-    return 4;
+    lua_pushinteger(L, status.st_ctim.tv_sec);
+    lua_pushinteger(L, status.st_ctim.tv_nsec);
+    return 6;
 }
 
-/* is_foreign_origin(origin, host, forwarded_host) -> boolean; see origin_is_foreign */
+/* is_foreign_origin(origin, host, forwarded_host, forwarded) -> boolean; see origin_is_foreign */
 static int is_foreign_origin(lua_State *L)
 {
     struct origin_headers headers;
     headers.origin.s = luaL_checklstring(L, 1, &headers.origin.len);
     headers.host.s = luaL_optlstring(L, 2, "", &headers.host.len);
     headers.forwarded_host.s = luaL_optlstring(L, 3, "", &headers.forwarded_host.len);
+    headers.forwarded.s = luaL_optlstring(L, 4, "", &headers.forwarded.len);
 
     lua_pushboolean(L, origin_is_foreign(&headers));
     return 1;

@@ -41,6 +41,11 @@ local MESSAGES = {
   too_large = "the request is too large",
 }
 
+--- Returns a `too_large` error whose message names the limit, and is shown to the client.
+---@param message string
+---@return table
+function M.too_large(message) return { code = "too_large", message = message, message_for_client = message } end
+
 --- Validates `routes.errors`, and adds the defaults.
 ---@param given? table<string, integer|false>
 ---@return table<string, integer|false> statuses by error code

@@ -75,6 +75,11 @@ local function is_inside(root, link)
   return is_public(real:sub(#root + 1)) and not is_store_file(real)
 end
 
+--- The ETag includes the ctime, which no program can set, because reproducible builds give all files one mtime.
+local function etag_of(size, mtime_sec, mtime_nsec, ctime_sec, ctime_nsec)
+  return ('"%x-%x-%x-%x-%x"'):format(mtime_sec, mtime_nsec, ctime_sec, ctime_nsec, size)
+end
+
 --- Closes the file. This also runs after the process has ended, so it cannot use `uv.fs_close`, which needs a
 --- running process.
 local function close(file)
@@ -100,7 +105,8 @@ local function open(folder, name)
   io.resources()[file] = close
   local stat = is_inside(root, link) and uv.fs_fstat(found)
   if not stat then return close(file) end
-  file.stat = stat
+  file.type, file.size = stat.type, stat.size
+  file.etag = etag_of(stat.size, stat.mtime.sec, stat.mtime.nsec, stat.ctime.sec, stat.ctime.nsec)
   if stat.type ~= "file" then return file end
 
   -- Without O_NONBLOCK, another program's lease on the file would block the worker.
@@ -111,14 +117,15 @@ local function open(folder, name)
 end
 
 --- Like `open`, but only for the usual case: a regular file whose name has no symbolic link. Such a name
---- is the file's real one, so it needs no second check. `stat` has only the fields that `send` reads.
+--- is the file's real one, so it needs no second check.
 local function open_plain(folder, name)
   if name:lower():find(".db", 1, true) then return nil end -- `open` checks whether it belongs to a store
 
-  local fd, size, sec, nsec = core.open_plain_file(folder, name)
+  local fd, size, mtime_sec, mtime_nsec, ctime_sec, ctime_nsec = core.open_plain_file(folder, name)
   if not fd then return nil end
 
-  local file = { fd = fd, stat = { type = "file", size = size, mtime = { sec = sec, nsec = nsec } } }
+  local etag = etag_of(size, mtime_sec, mtime_nsec, ctime_sec, ctime_nsec)
+  local file = { fd = fd, type = "file", size = size, etag = etag }
   io.resources()[file] = close
   return file
 end
@@ -126,55 +133,89 @@ end
 --- Sends the file in chunks, to a caller that cannot take the file itself. Each call returns once the
 --- socket has accepted the chunk, so a slow client costs one chunk of memory. If the file has shrunk, the
 --- connection is closed early, and the client sees an incomplete response.
-local function stream(http, file, connection)
-  local at, size = 0, file.stat.size
-  while at < size do
-    local chunk = uv.fs_read(file.fd, math.min(CHUNK_BYTES, size - at), at)
+local function stream(http, file, connection, at, stop)
+  while at < stop do
+    local chunk = uv.fs_read(file.fd, math.min(CHUNK_BYTES, stop - at), at)
     if not chunk or chunk == "" then return process.cast(connection, http.close()) end
     if not pcall(process.call, connection, chunk, "infinity") then return end
     at = at + #chunk
   end
 end
 
-local function send(http, file, name, request, from)
-  local stat = file.stat
-  local headers = {
-    ["content-type"] = TYPES[(name:match "%.(%w+)$" or ""):lower()] or "application/octet-stream",
-    ["content-length"] = stat.size,
-    ["cache-control"] = "no-cache",
-    ["x-content-type-options"] = "nosniff",
-    etag = ('"%x-%x-%x"'):format(stat.mtime.sec, stat.mtime.nsec, stat.size),
-  }
+--- Returns the status that replaces the file if a condition of the request is false (RFC 9110, section 13.2.2).
+local function status_of_conditions(request, etag)
+  local required, known = request.headers["if-match"], request.headers["if-none-match"]
+  if required and required ~= "*" and not required:gsub('W/"', ""):find(etag, 1, true) then return 412 end
+  if known and (known == "*" or known:find(etag, 1, true)) then return 304 end
+end
 
-  local response = http.response()
-  response.headers = headers -- they need none of the checks of `http.response`
+--- Returns the offsets of the start and the end of the requested range, or nil to send the whole file.
+--- RFC 9110, section 14.2, lets a server ignore a request for several ranges.
+local function range_of(request, file)
+  local range, version = request.headers.range, request.headers["if-range"]
+  if not range or request.method ~= "GET" or version and version ~= file.etag then return nil end
 
-  if (request.headers["if-none-match"] or ""):find(headers.etag, 1, true) then
-    response.status = 304
+  local first, last = range:lower():match "^bytes=(%d*)%-(%d*)$"
+  first, last = tonumber(first), tonumber(last)
+  if first and first <= (last or math.huge) then
+    return first, math.min((last or math.huge) + 1, file.size)
+  end
+  if not first and last and file.size > 0 then return math.max(file.size - last, 0), file.size end
+end
+
+--- Adds the file's bytes from `at` up to `stop` to the response, and returns the route's result.
+local function send_body(http, file, response, from, at, stop)
+  if stop - at <= CHUNK_BYTES then
+    response.body = assert(uv.fs_read(file.fd, stop - at, at))
     return response
   end
-  if request.method == "HEAD" then return response end
-  if stat.size <= CHUNK_BYTES then
-    response.body = assert(uv.fs_read(file.fd, stat.size, 0))
-    return response
-  end
 
-  if core.awaits(from) and core.attach_file(from, file.fd, 0) then
+  if core.awaits(from) and core.attach_file(from, file.fd, at) then
     file.fd = nil -- the connection closes it
-    process.reply(from, { [KIND] = "file", status = response.status, headers = headers })
+    process.reply(from, { [KIND] = "file", status = response.status, headers = response.headers })
     return process.NOREPLY
   end
 
   response.stream = true
   process.reply(from, response)
-  stream(http, file, core.caller_of(from))
+  stream(http, file, core.caller_of(from), at, stop)
   return process.NOREPLY
+end
+
+local function send(http, file, name, request, from)
+  local status = status_of_conditions(request, file.etag)
+  if status == 412 then return http.response { status = status } end
+
+  local headers = {
+    ["content-type"] = TYPES[(name:match "%.(%w+)$" or ""):lower()] or "application/octet-stream",
+    ["content-length"] = file.size,
+    ["accept-ranges"] = "bytes",
+    ["cache-control"] = "no-cache",
+    ["x-content-type-options"] = "nosniff",
+    etag = file.etag,
+  }
+
+  local response = http.response()
+  response.status = status or response.status
+  response.headers = headers -- they need none of the checks of `http.response`
+  if status or request.method == "HEAD" then return response end
+
+  local at, stop = range_of(request, file)
+  if not at then return send_body(http, file, response, from, 0, file.size) end
+  if at >= stop then
+    return http.response { status = 416, headers = { ["content-range"] = ("bytes */%d"):format(file.size) } }
+  end
+
+  response.status, headers["content-length"] = 206, stop - at
+  headers["content-range"] = ("bytes %d-%d/%d"):format(at, stop - 1, file.size)
+  return send_body(http, file, response, from, at, stop)
 end
 
 --- Redirects a folder's path to the same path with a trailing slash, which relative links in index.html need.
 local function redirect(http, request)
   local name = util.percent_encode((request.path:gsub("^.*/", "")))
-  return http.response { status = 301, headers = { location = "./" .. name .. "/" } }
+  local query = request.raw_query and "?" .. request.raw_query or ""
+  return http.response { status = 301, headers = { location = "./" .. name .. "/" .. query } }
 end
 
 local function is_folder(path)
@@ -207,9 +248,9 @@ function M.route(http, folder)
     if not file then return nil end
 
     local response
-    if file.stat.type == "file" then
+    if file.type == "file" then
       response = send(http, file, name, request, from)
-    elseif file.stat.type == "directory" and not is_index then
+    elseif file.type == "directory" and not is_index then
       response = redirect(http, request)
     end
 

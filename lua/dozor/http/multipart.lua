@@ -1,10 +1,10 @@
---- multipart.lua - splits a body of the type multipart/form-data (RFC 7578) as it arrives. It requires no
---- other module, so that tests/fuzz/multipart.c can run it in a bare Lua state.
+--- multipart.lua - splits a body of the type multipart/form-data (RFC 7578) as it arrives.
 
 local M = {}
 
 local MAX_HEAD_BYTES = 16384 -- for the headers of one part, and for the text before the first part
 local MAX_BOUNDARY_BYTES = 70 -- RFC 2046, section 5.1.1
+local BARE_LF = "has lines that end with LF, but they must end with CRLF"
 local IS_ENCODING = { base64 = true, ["quoted-printable"] = true }
 
 --- The headers of a part, as the client has sent them.
@@ -92,7 +92,13 @@ local function part_of(head)
 
   local parameters = parameters_of(headers["content-disposition"] or "")
   if not parameters.name then refuse "has a part without a name" end
-  return { field = parameters.name, name = file_name_of(parameters), content_type = headers["content-type"] }
+
+  -- RFC 2388 nested the files of one field in a single part, which would become a text field here.
+  local name, content_type = file_name_of(parameters), headers["content-type"]
+  if not name and (content_type or ""):lower():find "^multipart/mixed" then
+    refuse "has several files in one part; send each as a part of its own"
+  end
+  return { field = parameters.name, name = name, content_type = content_type }
 end
 
 -- --------------------------------------------------------------------------------------------------- body --
@@ -112,11 +118,12 @@ local function read_more(input)
   input.text = rest == "" and piece or rest .. piece
 end
 
---- Returns the position from which the text's end could be the beginning of the marker, which begins with CR.
+--- Returns the position from which the text's end could be the beginning of the marker.
 local function find_partial(text, at, marker)
-  local from = text:find("\r", math.max(at, #text - #marker + 2), true)
+  local first = marker:sub(1, 1)
+  local from = text:find(first, math.max(at, #text - #marker + 2), true)
   while from and text:sub(from) ~= marker:sub(1, #text - from + 1) do
-    from = text:find("\r", from + 1, true)
+    from = text:find(first, from + 1, true)
   end
   return from or #text + 1
 end
@@ -160,17 +167,26 @@ local function skip(input, text)
   return is_next
 end
 
+--- Skips the first boundary. If that does not begin a line, the first part would pass for a preamble.
+local function skip_preamble(input, boundary)
+  local preamble = read_until(input, "--" .. boundary, "text before its first boundary")
+  if preamble == "" or preamble:sub(-2) == "\r\n" then return end
+  refuse(
+    preamble:sub(-1) == "\n" and BARE_LF or "has other bytes, such as a BOM, on its first boundary's line"
+  )
+end
+
 --- Reads a whole form. Calls `on_part` for each part, and the function that it returns for each piece of that
 --- part, which is never empty. Raises `invalid_input` for a malformed form, and any error of the functions.
 ---@param read fun(): string? returns the body's next bytes, or nil at its end
 ---@param boundary string
 ---@param on_part fun(part: dozor.http.Part): fun(data: string)
 function M.parse(read, boundary, on_part)
-  -- The first boundary needs no line break before it.
-  local input, delimiter = { read = read, text = "\r\n", at = 1 }, "\r\n--" .. boundary
-  read_until(input, delimiter, "text before its first boundary")
+  local input, delimiter = { read = read, text = "", at = 1 }, "\r\n--" .. boundary
+  skip_preamble(input, boundary)
 
   while not skip(input, "--") do
+    if skip(input, "\n") then refuse(BARE_LF) end
     local head = read_until(input, "\r\n\r\n", "headers in one part")
     if head:find(delimiter, 1, true) then refuse "has a part without an empty line after its headers" end
 

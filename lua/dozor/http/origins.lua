@@ -12,11 +12,11 @@ local EXPECTED_ENTRY = "a page's origin, as http(s)://host[:port] without a path
 local DEFAULT_PORTS = { http = ":80", https = ":443" }
 local LOGGED_BYTES = 200
 
---- Returns an origin as a browser sends it: in lower case, and without its scheme's default port.
+--- Returns an origin in lower case, without its scheme's default port and without a final dot in its host name.
 ---@param origin string
 ---@return string
 local function canonical(origin)
-  origin = origin:lower()
+  origin = origin:lower():gsub("%.%f[:%z]", "")
   local port = DEFAULT_PORTS[origin:match "^%a+"]
   return port and origin:match(("^(.*)%s$"):format(port)) or origin
 end
@@ -66,7 +66,7 @@ function M.admit(allowed, request)
   local is_refused = allowed ~= "any"
     and headers.upgrade:lower():find("websocket", 1, true)
     and not (allowed and allowed[canonical(headers.origin)])
-    and core.is_foreign_origin(headers.origin, headers.host, headers["x-forwarded-host"])
+    and core.is_foreign_origin(headers.origin, headers.host, headers["x-forwarded-host"], headers.forwarded)
   if is_refused then
     log_refusal(request)
     return false

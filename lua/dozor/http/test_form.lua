@@ -24,7 +24,7 @@ local function file_part(argument, file)
 end
 
 --- Returns a body of the type multipart/form-data, and its content type. Raises `bad_argument`.
----@param form table<string, string>
+---@param form table<string, string|string[]>
 ---@param files dozor.TestFile[]
 ---@return string body, string content_type
 function M.encode(form, files)
@@ -34,8 +34,13 @@ function M.encode(form, files)
   local parts = {}
   for _, field in ipairs(util.sorted_keys(form)) do
     if type(field) ~= "string" then check.fail("options.form", "a table whose keys are names", form) end
-    if type(form[field]) ~= "string" then check.fail("options.form." .. field, "a string", form[field]) end
-    table.insert(parts, part_of(field, "", form[field]))
+    local argument, values = "options.form." .. field, form[field]
+    if type(values) == "string" then values = { values } end
+    check.list(argument, values, "a string or a list of strings")
+    for _, value in ipairs(values) do
+      if type(value) ~= "string" then check.fail(argument, "a string or a list of strings", value) end
+      table.insert(parts, part_of(field, "", value))
+    end
   end
   for i, file in ipairs(files) do
     table.insert(parts, file_part(("options.files[%d]"):format(i), file))

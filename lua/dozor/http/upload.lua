@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local core_request = require "dozor.runtime.request"
 local errors = require "dozor.runtime.errors"
+local forms = require "dozor.http.forms"
 local http_errors = require "dozor.http.errors"
 local json = require "dozor.json"
 local log = require "dozor.log"
@@ -18,7 +19,7 @@ local M = {}
 
 local OPTIONS = { "folder", "max_bytes", "min_free_bytes" }
 local DEFAULTS = { max_bytes = 100 * 2 ^ 20, min_free_bytes = 256 * 2 ^ 20 }
-local MAX_PARTS, MAX_TEXT_BYTES = 100, 2 ^ 20
+local FORM_LIMITS = { parts = 1000, files = 100, text_bytes = 2 ^ 20 }
 local MAX_NAME_BYTES = 255
 local BYTES_PER_CHECK = 2 ^ 20 -- the free space is checked again after this much of a body
 
@@ -32,15 +33,10 @@ local BYTES_PER_CHECK = 2 ^ 20 -- the free space is checked again after this muc
 
 -- ------------------------------------------------------------------------------------------------- limits --
 
-local function too_large(format, limit)
-  local message = format:format(limit)
-  error({ code = "too_large", message = message, message_for_client = message }, 0)
-end
-
 ---@param receipt dozor.http.Receipt
 local function check_size(receipt, bytes)
   local limit = receipt.options.max_bytes
-  if bytes > limit then too_large("the upload exceeds %.0f bytes", limit) end
+  if bytes > limit then error(http_errors.too_large(("the upload exceeds %.0f bytes"):format(limit)), 0) end
 end
 
 ---@param receipt dozor.http.Receipt
@@ -154,40 +150,6 @@ local function add_file(receipt, file)
   end
 end
 
---- For a file input in which nothing was chosen, a browser sends a part with no name and no content.
-local function add_file_unless_empty(receipt, part)
-  local append
-  return function(data)
-    append = append or add_file(receipt, part)
-    append(data)
-  end
-end
-
----@param receipt dozor.http.Receipt
-local function receive_form(receipt, read, boundary)
-  local part_count, text_bytes, texts = 0, 0, {}
-  multipart.parse(read, boundary, function(part)
-    part_count = part_count + 1
-    if part_count > MAX_PARTS then too_large("the form has more than %d parts", MAX_PARTS) end
-    if part.name == "" then return add_file_unless_empty(receipt, part) end
-    if part.name then return add_file(receipt, part) end
-
-    local pieces = {}
-    texts[part.field] = pieces
-    return function(data)
-      text_bytes = text_bytes + #data
-      if text_bytes > MAX_TEXT_BYTES then
-        too_large("the form's text fields exceed %d bytes", MAX_TEXT_BYTES)
-      end
-      table.insert(pieces, data)
-    end
-  end)
-
-  for field, pieces in pairs(texts) do
-    receipt.request.form[field] = table.concat(pieces)
-  end
-end
-
 --- Returns false at the body's end. A loop's variable would keep the bytes alive while the client stalls.
 local function copy_next(read, append)
   local data = read()
@@ -207,9 +169,10 @@ local function receive(receipt, from)
   check_room(receipt, math.max(length, #request.body))
 
   local read = reader_of(receipt, from)
-  request.files, request.form = json.list(), {}
+  request.files, request.form, request.form_lists = json.list(), {}, {}
   if boundary then
-    receive_form(receipt, read, boundary)
+    local function on_file(part) return add_file(receipt, part) end
+    request.form, request.form_lists = forms.receive(read, boundary, FORM_LIMITS, on_file)
   else
     local append = add_file(receipt, { content_type = content_type })
     repeat

@@ -1,4 +1,4 @@
-/* test_origin.c - which values of Origin, Host and X-Forwarded-Host show another site's page. */
+/* test_origin.c - which values of Origin, Host, X-Forwarded-Host and Forwarded show another site's page. */
 #include "../base/check.h"
 
 #include "serve/origin.h"
@@ -12,7 +12,12 @@ static struct str text(const char *s)
 
 static bool is_foreign(const char *origin, const char *host, const char *forwarded_host)
 {
-    return origin_is_foreign(&(struct origin_headers){text(origin), text(host), text(forwarded_host)});
+    return origin_is_foreign(&(struct origin_headers){text(origin), text(host), text(forwarded_host), {}});
+}
+
+static bool is_foreign_behind(const char *origin, const char *forwarded)
+{
+    return origin_is_foreign(&(struct origin_headers){.origin = text(origin), .forwarded = text(forwarded)});
 }
 
 static void only_the_whole_host_name_counts(void **state)
@@ -51,6 +56,25 @@ static void a_proxy_may_name_the_host(void **state)
     assert_true(is_foreign("https://other.example", "127.0.0.1:8080", "shop.example, inner.example"));
 }
 
+static void forwarded_counts_only_by_its_parameter_host(void **state)
+{
+    (void)state;
+    assert_false(is_foreign_behind("https://shop.example", "for=192.0.2.1;Host=shop.example;proto=https"));
+    assert_false(is_foreign_behind("https://shop.example", "host=inner.example, host=\"shop.example:443\""));
+
+    assert_true(
+        is_foreign_behind("https://shop.example", "for=shop.example;by=shop.example;xhost=shop.example"));
+    assert_true(is_foreign_behind("https://shop.example", "shop.example;host=\""));
+}
+
+static void a_final_dot_does_not_count(void **state)
+{
+    (void)state;
+    assert_false(is_foreign("https://shop.example.:8443", "shop.example", NULL));
+    assert_false(is_foreign("https://shop.example", "shop.example.", NULL));
+    assert_true(is_foreign("https://shop.example..", "shop.example", NULL));
+}
+
 static void null_is_foreign_and_an_app_is_not(void **state)
 {
     (void)state;
@@ -67,6 +91,8 @@ int main(void)
         cmocka_unit_test(only_the_whole_host_name_counts),
         cmocka_unit_test(the_loopback_names_are_one_name),
         cmocka_unit_test(a_proxy_may_name_the_host),
+        cmocka_unit_test(forwarded_counts_only_by_its_parameter_host),
+        cmocka_unit_test(a_final_dot_does_not_count),
         cmocka_unit_test(null_is_foreign_and_an_app_is_not),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

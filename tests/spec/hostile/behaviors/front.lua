@@ -28,6 +28,7 @@ local routes = dozor.http.routes {
     return {
       try(dozor.address, "boxes", text),
       try(dozor.crypto.base64_decode, text),
+      try(dozor.http.decode_form, (text:gsub(",", "&"))),
       try(dozor.query, "boxes", { after = text }),
       try(dozor.query, "boxes", { where = { { text, "=", text } } }),
       try(dozor.http.request, { url = text }),

@@ -38,8 +38,8 @@ register("choosy", function(request)
 end)
 
 --- Returns the status of an upgrade that is sent to shop.example.
-local function status(behavior, path, origin, forwarded_host)
-  local headers = { host = "shop.example:8080", origin = origin, ["x-forwarded-host"] = forwarded_host }
+local function status(behavior, path, origin, forwarded_host, forwarded)
+  local headers = { host = "shop.example:8080", origin = origin, ["x-forwarded-host"] = forwarded_host, forwarded = forwarded }
   local socket, response = test.websocket(behavior, "GET " .. path, { headers = headers, protocols = { "v1" } })
   if socket then socket:close() end
   return response.status
@@ -51,6 +51,8 @@ test("by default only the server's own pages and other clients get in, with or w
     test.equal(status(behavior, "/default", "https://shop.example"), 101)
     test.equal(status(behavior, "/default", "capacitor://localhost"), 101)
     test.equal(status(behavior, "/default", APP, "app.example"), 101)
+    test.equal(status(behavior, "/default", APP, nil, "for=192.0.2.1;host=app.example"), 101)
+    test.equal(status(behavior, "/default", "https://shop.example."), 101)
 
     test.equal(status(behavior, "/default", OTHER), 403)
     test.equal(status(behavior, "/default", "null"), 403)
@@ -66,6 +68,7 @@ end)
 test("a route's origins get in, also behind a wrapper and with a deferred reply", function()
   for _, behavior in ipairs { "routed", "wrapped" } do
     test.equal(status(behavior, "/listed", APP), 101)
+    test.equal(status(behavior, "/listed", APP .. "."), 101)
     test.equal(status(behavior, "/listed", "null"), 101)
     test.equal(status(behavior, "/listed", "https://shop.example"), 101)
     test.equal(status(behavior, "/later", APP), 101)

@@ -43,6 +43,7 @@ test("the handler gets the request, and its result is the response", function()
     host = "api.example",
     path = "/a b",
     raw_path = "/a%20b",
+    raw_query = "x=1&y=c+d",
     query = { x = "1", y = "c d" },
     headers = { ["x-key"] = "k", ["content-type"] = "application/json" },
     body = "[1]",

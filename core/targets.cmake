@@ -7,11 +7,11 @@ endforeach()
 
 # Adds the include folders, the external libraries and the check of LuaJIT that all three need.
 function(dz_whole target)
-  add_dependencies(${target} luajit_checked)
+  add_dependencies(${target} dz_luajit_checked)
   target_include_directories(${target} PUBLIC $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/core/include>
     $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
   target_include_directories(${target} PRIVATE ${PROJECT_SOURCE_DIR}/core)
-  target_link_libraries(${target} PRIVATE lua llhttp yyjson PkgConfig::LIBUV PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m rt)
+  target_link_libraries(${target} PRIVATE dz_lua dz_llhttp dz_yyjson PkgConfig::LIBUV PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m rt)
 endfunction()
 
 # A program may have a Lua of its own, so the libraries export LuaJIT's API with a prefix: lua_gettop as dozor_lua_gettop.
@@ -32,7 +32,9 @@ function(dz_write_lua_api file head line)
 endfunction()
 list(GET LUAJIT_INCLUDE_DIRS 0 lua_headers)
 file(READ ${lua_headers}/luaconf.h luaconf)
-dz_write_lua_api(luaconf.h "${luaconf}\n/* The names under which dozor exports these functions. */\n" "#define NAME dozor_NAME")
+dz_write_lua_api(include/dozor/luaconf.h "${luaconf}\n/* The names under which dozor exports these functions. */\n" "#define NAME dozor_NAME")
+file(COPY ${lua_headers}/lua.h ${lua_headers}/lauxlib.h ${lua_headers}/lualib.h ${lua_headers}/luajit.h
+  DESTINATION ${exports}/include/dozor)
 dz_write_lua_api(renames "" "NAME dozor_NAME")
 dz_write_lua_api(aliases "" "--defsym=dozor_NAME=NAME")
 dz_write_lua_api(lua_api.h "" "FORWARD(NAME)")
@@ -43,13 +45,13 @@ set_target_properties(dozor_core PROPERTIES OUTPUT_NAME dozor ARCHIVE_OUTPUT_DIR
 # One object with LuaJIT, luv, lua-cjson, llhttp and yyjson inside, as the shared library has them. Only the public names stay
 # global, so that a program's own names never clash with the others.
 add_custom_command(TARGET dozor_core POST_BUILD VERBATIM
-  COMMAND ${CMAKE_LINKER} -r -o dozor_core.o --whole-archive $<TARGET_FILE:dozor_core> ${lua_archives} $<TARGET_FILE:lua_stderr> ${LUAJIT_LIBRARY} ${LLHTTP_ARCHIVE}
-    $<TARGET_FILE:yyjson>
+  COMMAND ${CMAKE_LINKER} -r -o dozor_core.o --whole-archive $<TARGET_FILE:dozor_core> ${lua_archives} $<TARGET_FILE:dz_lua_stderr> ${LUAJIT_LIBRARY} ${LLHTTP_ARCHIVE}
+    $<TARGET_FILE:dz_yyjson>
   COMMAND ${CMAKE_OBJCOPY} --redefine-syms=${exports}/renames dozor_core.o
   COMMAND ${CMAKE_OBJCOPY} --wildcard --keep-global-symbol=dz_* --keep-global-symbol=dozor_lua* dozor_core.o
   COMMAND ${CMAKE_COMMAND} -E rm $<TARGET_FILE:dozor_core>
   COMMAND ${CMAKE_AR} rcs $<TARGET_FILE:dozor_core> dozor_core.o)
-add_dependencies(dozor_core lua_archives lua_stderr yyjson)
+add_dependencies(dozor_core dz_lua_archives dz_lua_stderr dz_yyjson)
 
 # All of Lua's API, for modules written in C.
 set(all_of_lua -Wl,--whole-archive ${LUAJIT_LIBRARY} -Wl,--no-whole-archive -Wl,@${exports}/aliases)
@@ -80,8 +82,15 @@ set_target_properties(dozor-bin PROPERTIES OUTPUT_NAME dozor RUNTIME_OUTPUT_DIRE
 
 # dozor::plugin has only the headers: linking libdozor would load a second copy of dozor into the program.
 add_library(dozor-plugin INTERFACE)
-target_include_directories(dozor-plugin INTERFACE $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
+target_include_directories(dozor-plugin INTERFACE $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/core/include>
+  $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 set_target_properties(dozor-plugin PROPERTIES EXPORT_NAME plugin)
+
+# A project that fetches dozor gets the same targets and headers as one that finds an installed dozor.
+add_library(dozor::dozor ALIAS dozor)
+add_library(dozor::plugin ALIAS dozor-plugin)
+target_include_directories(dozor INTERFACE $<BUILD_INTERFACE:${exports}/include>)
+target_include_directories(dozor-plugin INTERFACE $<BUILD_INTERFACE:${exports}/include>)
 
 # Building the program builds everything that `cmake --install` needs.
 add_dependencies(dozor-bin dozor dozor_core)
@@ -92,8 +101,7 @@ install(TARGETS dozor_core ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR})
 install(TARGETS dozor dozor-lua dozor-plugin EXPORT dozor-targets LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR})
 install(TARGETS dozor-bin RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 install(FILES ${PROJECT_SOURCE_DIR}/core/include/dozor.h DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
-install(FILES ${exports}/luaconf.h ${lua_headers}/lua.h ${lua_headers}/lauxlib.h ${lua_headers}/lualib.h ${lua_headers}/luajit.h
-  DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/dozor)
+install(DIRECTORY ${exports}/include/dozor DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 install(DIRECTORY ${PROJECT_SOURCE_DIR}/lua/dozor/_meta DESTINATION ${CMAKE_INSTALL_DATADIR}/dozor/lua/dozor
   PATTERN core.lua EXCLUDE) # dozor.core is internal
 install(DIRECTORY ${PROJECT_SOURCE_DIR}/behaviors DESTINATION ${CMAKE_INSTALL_DATADIR}/dozor)

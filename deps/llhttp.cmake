@@ -1,4 +1,4 @@
-# The target `llhttp`, linked statically: the system's library, or else Debian 13's, which deps/unpack fetches.
+# The target `dz_llhttp`, linked statically: the system's library, or else Debian 13's, which deps/unpack fetches.
 # LLHTTP_ARCHIVE is its file, LLHTTP_LICENSE its licence.
 set(DOZOR_LLHTTP_SOURCE "" CACHE PATH "A release of llhttp, 9.2 or later, to build instead of using Debian's library")
 
@@ -7,9 +7,9 @@ if(DOZOR_LLHTTP_SOURCE)
     message(FATAL_ERROR "${DOZOR_LLHTTP_SOURCE} has no include/llhttp.h: set DOZOR_LLHTTP_SOURCE to a release of llhttp")
   endif()
   find_file(LLHTTP_LICENSE NAMES LICENSE LICENSE-MIT PATHS ${DOZOR_LLHTTP_SOURCE} NO_DEFAULT_PATH)
-  add_library(llhttp STATIC ${DOZOR_LLHTTP_SOURCE}/src/llhttp.c ${DOZOR_LLHTTP_SOURCE}/src/api.c ${DOZOR_LLHTTP_SOURCE}/src/http.c)
-  target_include_directories(llhttp SYSTEM PUBLIC ${DOZOR_LLHTTP_SOURCE}/include)
-  set(LLHTTP_ARCHIVE $<TARGET_FILE:llhttp>)
+  add_library(dz_llhttp STATIC ${DOZOR_LLHTTP_SOURCE}/src/llhttp.c ${DOZOR_LLHTTP_SOURCE}/src/api.c ${DOZOR_LLHTTP_SOURCE}/src/http.c)
+  target_include_directories(dz_llhttp SYSTEM PUBLIC ${DOZOR_LLHTTP_SOURCE}/include)
+  set(LLHTTP_ARCHIVE $<TARGET_FILE:dz_llhttp>)
   return()
 endif()
 
@@ -30,10 +30,10 @@ set(LLHTTP_ARCHIVE ${PROJECT_BINARY_DIR}/deps/libllhttp.a)
 add_custom_command(OUTPUT ${LLHTTP_ARCHIVE}
   COMMAND ${CMAKE_OBJCOPY} --redefine-sym stderr=dozor_stderr ${LLHTTP_SYSTEM_LIBRARY} ${LLHTTP_ARCHIVE}
   DEPENDS ${LLHTTP_SYSTEM_LIBRARY} VERBATIM)
-add_custom_target(llhttp_archive DEPENDS ${LLHTTP_ARCHIVE})
+add_custom_target(dz_llhttp_archive DEPENDS ${LLHTTP_ARCHIVE})
 find_path(LLHTTP_INCLUDE_DIR llhttp.h REQUIRED)
 find_file(LLHTTP_LICENSE libllhttp-dev/copyright PATHS /usr/share/doc NO_DEFAULT_PATH)
-add_library(llhttp INTERFACE)
-add_dependencies(llhttp llhttp_archive)
-target_include_directories(llhttp SYSTEM INTERFACE ${LLHTTP_INCLUDE_DIR})
-target_link_libraries(llhttp INTERFACE ${LLHTTP_ARCHIVE} lua_stderr)
+add_library(dz_llhttp INTERFACE)
+add_dependencies(dz_llhttp dz_llhttp_archive)
+target_include_directories(dz_llhttp SYSTEM INTERFACE ${LLHTTP_INCLUDE_DIR})
+target_link_libraries(dz_llhttp INTERFACE ${LLHTTP_ARCHIVE} dz_lua_stderr)

@@ -17,7 +17,7 @@ jobs:
       fail-fast: false
       matrix:
         job: [sim, swarm, workflows, scenarios, update, restarts, oracle, random, matrix, reload, mutants,
-          inject, sanitizers, bench, growth, tsan, fuzz, tidy, cluster, documents, upgrade, soak]
+          inject, sanitizers, bench, growth, tsan, fuzz, tidy, cluster, documents, upgrade, fetch, soak]
         include:
           - job: bench
             packages: python3 openssl
@@ -29,6 +29,8 @@ jobs:
             packages: patroni python3-etcd etcd-server
           - job: documents
             packages: python3
+          - job: fetch
+            packages: ca-certificates git
           - job: upgrade
             packages: ca-certificates ccache git sqlite3
     container:
@@ -38,11 +40,11 @@ jobs:
     steps:
       - if: matrix.packages
         run: apt-get update && apt-get install -y --no-install-recommends ${{ matrix.packages }}
-      # The upgrade job finds the last release in the history, which the checkout has only if git is installed first.
+      # The jobs upgrade and fetch need the history, which the checkout has only if git is installed first.
       - uses: actions/checkout@v4
         with:
-          fetch-depth: ${{ matrix.job == 'upgrade' && '0' || '1' }}
-      - if: matrix.job == 'upgrade'
+          fetch-depth: ${{ (matrix.job == 'upgrade' || matrix.job == 'fetch') && '0' || '1' }}
+      - if: matrix.job == 'upgrade' || matrix.job == 'fetch'
         run: git config --global --add safe.directory '*'
       - run: scripts/nightly ${{ matrix.job }}
       - if: failure() && matrix.job == 'fuzz'

@@ -6,8 +6,8 @@ list(FILTER embedded EXCLUDE REGEX "^lua/dozor/_meta/core.lua$") # dozor.core is
 list(FILTER embedded EXCLUDE REGEX "^lua/dozor/([^/]+/)?README.md$") # the templates keep theirs
 list(TRANSFORM embedded PREPEND ${PROJECT_SOURCE_DIR}/ OUTPUT_VARIABLE embedded_paths)
 add_custom_command(OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
-  COMMAND embed ${PROJECT_SOURCE_DIR}/core/tools/embed.lua ${CMAKE_CURRENT_BINARY_DIR}/embedded.c ${PROJECT_SOURCE_DIR} ${embedded}
-  DEPENDS ${embedded_paths} ${PROJECT_SOURCE_DIR}/core/tools/embed.lua embed
+  COMMAND dz_embed ${PROJECT_SOURCE_DIR}/core/tools/embed.lua ${CMAKE_CURRENT_BINARY_DIR}/embedded.c ${PROJECT_SOURCE_DIR} ${embedded}
+  DEPENDS ${embedded_paths} ${PROJECT_SOURCE_DIR}/core/tools/embed.lua dz_embed
   VERBATIM)
 
 dz_layer(vm
@@ -26,6 +26,6 @@ dz_layer(vm
     lib/record.c lib/schema.c lib/sim.c lib/snapshot.c lib/statement.c lib/supervisor.c lib/tap.c lib/uv.c
     eval.c open.c vm.c
     ${CMAKE_CURRENT_BINARY_DIR}/embedded.c
-  USES dz_cluster dz_sched dz_serve dz_net dz_supervisor lua PkgConfig::OPENSSL ${CMAKE_DL_LIBS} rt) # before glibc 2.34, the timers are in librt
+  USES dz_cluster dz_sched dz_serve dz_net dz_supervisor dz_lua PkgConfig::OPENSSL ${CMAKE_DL_LIBS} rt) # before glibc 2.34, the timers are in librt
 # Lua's errors unwind through this layer, and must run the cleanup that leaves the core's section.
 target_compile_options(dz_vm PRIVATE -fexceptions)

@@ -44,8 +44,8 @@ dz_fuzz(short_paths vm)
 target_compile_definitions(fuzz-short_paths PRIVATE FUZZ_VARIANTS=1u) # its seeds are long
 dz_fuzz(serve serve)
 dz_fuzz(multipart base)
-target_link_libraries(fuzz-multipart PRIVATE lua)
-target_compile_definitions(fuzz-multipart PRIVATE PARSER="${PROJECT_SOURCE_DIR}/lua/dozor/http/multipart.lua"
+target_link_libraries(fuzz-multipart PRIVATE dz_lua)
+target_compile_definitions(fuzz-multipart PRIVATE MODULES="${PROJECT_SOURCE_DIR}/lua/?.lua"
   DRIVER="${CMAKE_CURRENT_SOURCE_DIR}/multipart.lua")
 dz_fuzz(tls serve)
 target_include_directories(fuzz-tls PRIVATE ${SUPPORT})

@@ -20,13 +20,22 @@ end
 local pictures = ...
 local work = assert(uv.fs_mkdtemp((os.getenv "TMPDIR" or "/tmp") .. "/incident-XXXXXX"))
 
-local Account = { balance = 0 }
+local Account = { balance = 0, owner = "" }
+function Account:rename(owner) self.owner = owner end
 function Account:deposit(cents) self.balance = self.balance + cents end
 dozor.behaviors.register("account", dozor.entity(Account))
 dozor.behaviors.register("order", dozor.workflow { signals = { paid = {} }, run = function(flow) flow.wait "paid" end })
+local refusals = 0
+dozor.behaviors.register("refund", dozor.workflow { run = function(flow)
+  flow.step("pay", function()
+    refusals = refusals + 1
+    error "refused"
+  end, { max_attempts = 1 })
+end })
 dozor.behaviors.register("machine", { init = function() return {} end, handle_call = function(text) error(text) end })
 S.start_shared { name = "accounts", child_template = { behavior = "account" } }
 S.start_shared { name = "orders", child_template = { behavior = "order" } }
+S.start_shared { name = "refunds", child_template = { behavior = "refund" } }
 S.start { name = "plant", restart_intensity = { max_restarts = 1000 }, children = {} }
 
 local server = dozor.spawn("http_server", { { port = 0, behavior = "dashboard", args = { { key = "k", read_key = "r" } } } })
@@ -228,6 +237,83 @@ case("each tab keeps the rights of its own key", function()
   assert(page:run("return !document.querySelector('.actions') && !!" .. element(".how", "read-only")), "the tab has gained rights")
 end)
 
+case("a link of a read-only tab, or of one with a wrong key, gives a new tab no more rights", function()
+  for key, expected in pairs { r = { ".how", "read-only" }, wrong = { ".state-of-all", "No access" } } do
+    page:visit(url .. "?key=" .. key)
+    see(unpack(expected))
+    page:in_new_tab(url .. "?key=k#why=plant", function() see(".actions", "Restart") end)
+    page:in_new_tab(page:run "return document.querySelector('nav a').href", function() see(unpack(expected)) end)
+  end
+end)
+
+case("a failed workflow is marked among the results of a search, and a double click retries it once", function()
+  dozor.ref("accounts", "twin"):deposit(1)
+  local refund = dozor.ref("refunds", "twin", "infinity") ---@type any
+  refund:start {}
+  assert(not pcall(refund.result, refund))
+  search "twin"
+  see(".findings a:has(.sign.bad)", "refunds/twin workflow failed")
+  see(".findings a:has(.sign.ok)", "accounts/twin running")
+
+  click(".findings a", "refunds/twin")
+  click(".actions button", "Retry")
+  see(".yes", "Yes, retry")
+  local requests = page:run [[const real = fetch, urls = [], yes = document.querySelector('.yes')
+    window.fetch = (url, options) => urls.push(url) && real(url, options)
+    yes.dispatchEvent(new MouseEvent('click', { detail: 2 })) // the end of a double click on Retry
+    const early = urls.length
+    yes.click()
+    yes.click()
+    return `${early} ${urls.length}`]]
+  assert(requests == "0 1", requests)
+  see(".result", "retried")
+  await("the step runs again", function() return refusals == 2 end)
+end)
+
+case("a filter ends when its last child has another status", function()
+  local act, children = require("dozor.dashboard.server").act, {}
+  for n = 1, 30 do children[n] = { id = "t" .. n, behavior = "machine" } end
+  S.start { name = "thirty", children = children }
+  assert(act("stop", "thirty/t7").ok)
+  click('[aria-label="children of thirty"]', "")
+  click(".filter button", "stopped 1")
+  see('.long[aria-label="1 child"]', "t7")
+  assert(act("start", "thirty/t7").ok)
+  see('.long[aria-label="30 children"]', "t1")
+  S.stop "thirty"
+end)
+
+case("conditions may be written as in SQL, and an entity says why it has no history", function()
+  dozor.ref("accounts", "lee"):rename "Ann"
+  search "accounts owner = 'Ann'"
+  see(".entities", "lee")
+  search "accounts where balance > 5,800"
+  see(".empty", "without commas")
+  go "entity=accounts/lee"
+  see('[aria-label="History"]', "keeps one if it has the option history")
+end)
+
+case("a supervisor that has given up shows its child's error, and its other children are gone", function()
+  S.start_child("plant", { id = "line", backoff = { first_ms = 1e7, max_ms = 1e7 }, supervisor = {
+    restart_intensity = { max_restarts = 0 }, children = { { id = "belt", behavior = "machine" }, { id = "lamp", behavior = "machine" } } } })
+  see(".child", "lamp")
+  pcall(dozor.call, S.child(S.child("plant", "line").pid, "belt").pid, "torn")
+  page:wait_until(element(".child", "max_restarts_exceeded") .. "?.innerText.includes('torn')")
+  search "lamp"
+  page:wait_until(element(".findings li", "plant/line/lamp gone") .. "?.innerText.includes('torn')")
+  S.terminate_child("plant", "line")
+end)
+
+case("a phone shows the nodes before the trees, and a lost contact wherever it has scrolled to", function()
+  local function top_of(selector) return ("document.querySelector('%s').getBoundingClientRect().top"):format(selector) end
+  page:resize(390, 500)
+  page:wait_until(top_of ".nodes" .. " < " .. top_of ".sups")
+  page:run "scrollTo(0, 600); window.fetch = () => Promise.reject(new Error())"
+  see(".fault", "Lost contact")
+  page:wait_until(("scrollY > 300 && %s >= 0 && %s < 480"):format(top_of ".fault", top_of ".fault"))
+  page:resize(1280, 900)
+end)
+
 -- ----------------------------------------------------------------------------------------------------------------- a cluster --
 
 local CONFIG = [[return {
@@ -239,7 +325,8 @@ local CONFIG = [[return {
 
 local NODE = [[local dozor = require "dozor"
 os.execute(("echo %d > %s.pid"):format(dozor.uv.os_getpid(), dozor.node():match "^%a+"))
-dozor.supervisor.start_shared { name = "shop", children = { { id = "clerk", behavior = "clerk" } } }]]
+dozor.supervisor.start_shared { name = "shop", children = { { id = "clerk", behavior = "clerk" } } }
+dozor.supervisor.start { node_selector = "local", children = { { id = "own-" .. dozor.node():match "^%a+", behavior = "clerk" } } }]]
 
 local function write(name, text)
   local file = assert(io.open(work .. "/" .. name, "w"))
@@ -261,7 +348,8 @@ local programs = {}
 --- Starts `dozor ARGUMENTS` in the folder `work`, where it sees no other test's nodes.
 local function start(arguments)
   local command = { "sh", "-c", 'exec "$0" ' .. arguments, uv.exepath() }
-  table.insert(programs, dozor.spawn("program", { { command = command, cwd = work, env = { XDG_RUNTIME_DIR = work } } }))
+  local env = { XDG_RUNTIME_DIR = work, DOZOR_DASHBOARD_KEY = "permanent" }
+  table.insert(programs, dozor.spawn("program", { { command = command, cwd = work, env = env } }))
   return programs[#programs]
 end
 
@@ -279,11 +367,17 @@ case("the page outlives killed nodes, and shows no health while it has none", fu
   page:visit(read("urls", "^(%S+)\n"))
   see(".state-of-all", "2 of 2 nodes up")
   see(".how", "live on b")
+  see(".child", "own-b")
   page:run "window.same = true"
 
   signal("b", "sigkill")
   see(".how", "live on a")
   see(".node.gone h3", "b")
+  search "own-b"
+  see(".findings li", "gone node b was lost at")
+  search "never-seen"
+  see(".banner", "Node b was lost at")
+  go "overview"
 
   signal("a", "sigkill")
   see(".state-of-all", "Lost contact")
@@ -304,6 +398,41 @@ case("the page outlives killed nodes, and shows no health while it has none", fu
     assert(has_left, err)
   end
   assert(page:run "return window.same", "the page was not reloaded")
+end)
+
+local SERVICE = [[local dozor = require "dozor"
+local Box = {}
+function Box.remind() dozor.set_alarm("renewal", 3600000, { remind = true }) end
+function Box.take(_, text) error("cannot take " .. text) end
+dozor.behaviors.register("box", dozor.entity(Box))
+dozor.behaviors.register("trip", dozor.workflow { signals = { booked = {} }, run = function(flow, trip)
+  if trip.is_part then return flow.wait "booked" end
+  flow.child("hotel", "trips", { is_part = true })
+end })
+dozor.supervisor.start_shared { name = "boxes", child_template = { behavior = "box" } }
+dozor.supervisor.start_shared { name = "trips", child_template = { behavior = "trip" } }
+dozor.ref("boxes", "b1", "infinity"):remind()
+dozor.queue("boxes", "b1"):take "a parcel"
+dozor.ref("trips", "t1", "infinity"):start {}
+io.stderr:write "serving\n"
+dozor.sleep "infinity"]]
+
+case("a permanent dashboard shows a waiting message, an alarm and a child workflow", function()
+  write("service.lua", SERVICE)
+  local store = os.getenv "POSTGRES" or work .. "/service.db"
+  start(("run --workers 1 --store '%s' --dashboard 127.0.0.1:0 service.lua 2> service.log"):format(store))
+  read("service.log", "serving")
+  page:visit(read("service.log", "http://127%.0%.0%.1:%d+/") .. "?key=permanent#entity=boxes/b1")
+  see('[aria-label="Alarms"]', "renewal")
+  see('[aria-label="Waiting messages"]', "cannot take a parcel")
+  click('[aria-label="Waiting messages"] button', "Show the body")
+  see('[aria-label="Waiting messages"] pre', "a parcel")
+
+  search "t1"
+  click(".timeline a", "trips/")
+  see(".timeline .waiting", "booked")
+  click(".facts a", "trips/t1")
+  see(".timeline", "hotel")
 end)
 
 local function run_cases()

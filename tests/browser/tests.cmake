@@ -5,6 +5,7 @@ dz_test(browser/tree COST 100 COMMAND ${dozor} run --store memory --log-level of
 set(incident ${dozor} run --store memory --log-level error ${CMAKE_CURRENT_LIST_DIR}/incident.lua)
 dz_test(browser/incident COST 50 COMMAND ${incident})
 dz_test(browser/incident_postgres ENVIRONMENT ONLY=killed COMMAND ${with_postgres} ${incident})
+dz_test(browser/permanent_postgres ENVIRONMENT ONLY=permanent COMMAND ${with_postgres} ${incident})
 dz_test(browser/tickets ENVIRONMENT no_proxy=*
   COMMAND ${dozor} run --log-level warn ${CMAKE_CURRENT_LIST_DIR}/tickets.lua)
 dz_test(browser/tls COMMAND ${dozor} run --store memory --log-level warn ${CMAKE_CURRENT_LIST_DIR}/tls.lua)

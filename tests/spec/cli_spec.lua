@@ -32,4 +32,60 @@ describe("cli", function()
     local lost, echo, back = event("node_down", "timeout"), event("node_down", "reported"), event("node_up", "healed")
     equal(require("dozor.control.timeline").without_duplicates { lost, echo, back, back, lost }, { lost, back, lost })
   end)
+
+  it("reports only the newer of two nodes as having joined", function()
+    local function up(seen_by, node_id, incarnation, reason)
+      return { type = "node_up", node = seen_by, node_id = node_id, incarnation = incarnation, reason = reason or "joined" }
+    end
+    local old, new, healed = up("b@h:1", "a@h:1", 1000), up("a@h:1", "b@h:1", 9000), up("b@h:1", "a@h:1", 1000, "healed")
+    equal(require("dozor.control.timeline").without_duplicates { old, new, healed }, { new, healed })
+  end)
+
+  it("names the error for which a supervisor, or one further down, has given up", function()
+    local function gave_up(cause) return { code = "max_restarts_exceeded", cause = cause } end
+    local reason = gave_up(gave_up { code = "child_start_failed", cause = { code = "error", message = "no database" } })
+    equal(require("dozor.control.text").reason(reason), "max_restarts_exceeded: no database")
+  end)
+end)
+
+describe("conditions", function()
+  local conditions = require "dozor.commands.conditions"
+
+  it("are read as an operator may type them", function()
+    local between = { { "balance", ">", 5800 }, { "balance", "<", 6000 } }
+    for line, expected in pairs {
+      ["balance>5800 balance<6000"] = between,
+      [" WHERE balance > 5800 AND balance < 6000 "] = between,
+      ["balance > 5800, balance <6e3"] = between,
+      ["where = here"] = { { "where", "=", "here" } },
+      ["owner = Owner 5"] = { { "owner", "=", "Owner 5" } },
+      ["owner = O'Brien and Sons and a.b = true"] = { { "owner", "=", "O'Brien and Sons" }, { "a.b", "=", true } },
+      ["note = 'a and b=1' zip='7'"] = { { "note", "=", "a and b=1" }, { "zip", "=", "7" } },
+      ['note="a \\" b=1\\\\" c="5,800"'] = { { "note", "=", 'a " b=1\\' }, { "c", "=", "5,800" } },
+      ["url = http://h/?a=1 day>=2024-01-31"] = { { "url", "=", "http://h/?a=1" }, { "day", ">=", "2024-01-31" } },
+      ["owner= state=OR"] = { { "owner", "=", "" }, { "state", "=", "OR" } },
+    } do
+      local parsed, texts = conditions.parse(line, "")
+      equal({ line, parsed, conditions.of_option(texts) }, { line, expected, expected })
+    end
+  end)
+
+  it("are refused with the cause", function()
+    for line, cause in pairs {
+      [""] = "expected a field",
+      ["balance >"] = "balance >: a value must follow >",
+      ["balance > and a=1"] = "a value must follow >",
+      ["a=1 balance > 5,800"] = "balance > 5,800: write a number without commas",
+      ["a=1 or a=2"] = '"or" is not supported',
+      ["a > 1 and < 5"] = "and < 5: expected a field",
+      ["a=1 b != 2"] = "b != 2: expected a field",
+      ["a=1 first-name=x"] = "a field consists of",
+      ["owner='Ann"] = "balanced quotes",
+      ['owner="Ann" Lee'] = "balanced quotes",
+    } do
+      local ok, err = pcall(conditions.parse, line, "")
+      equal({ line, ok }, { line, false })
+      contains(require("dozor.control.text").reason(err), cause)
+    end
+  end)
 end)

@@ -494,6 +494,9 @@ describe("the dashboard's search", function()
       equal(page.ids { of = "accounts", where = 'balance > 23 balance <26 balance>= 25 owner = "" owner= balance>0' }, "a25")
       equal(page.ids { of = "accounts", where = 'owner="Ann \\"A\\" Lee" balance=0' }, "x/y=1")
       equal(page.ids { of = "accounts", after = select(2, page.ids { of = "accounts" }) }, "a26 a27 x/y=1")
+      equal(page.ids { of = "accounts", where = "where balance > 24 and balance < 26" }, "a25")
+      equal(page.ids { of = "accounts", where = 'owner = Ann "A" Lee' }, "x/y=1")
+      equal(page.ids { of = "accounts", where = "balance >" }, "balance >: a value must follow >")
       contains(page.ids { of = "accounts", where = "balance" }, "as in status=held")
       contains(page.ids { of = "accounts", where = "api_token>h" }, "is redacted")
       contains(page.ids { of = "accounts", where = "owner>=postgres://u:h" }, "compares text only with =")
@@ -521,6 +524,26 @@ describe("the dashboard's view of a failure", function()
       contains(last.reason, "blown")
       contains(last.crash.traceback, "dashboard_spec.lua")
       require("dozor.inspect.queries").dismiss_root "panel"
+    end)
+  end)
+
+  it("finds a healthy child whose supervisor has given up for a sibling's crash", function()
+    with_accounts(function(page)
+      local inner = { restart_intensity = { max_restarts = 0 }, children = { { id = "f1", behavior = "fuse" }, { id = "f2", behavior = "fuse" } } }
+      dozor.spawn(function()
+        S.start { name = "house", restart_intensity = { max_restarts = 0 }, children = { { id = "hall", supervisor = inner } } }
+        dozor.call(S.child(S.child("house", "hall").pid, "f1").pid, "blown")
+      end)
+      wait_until(function() return (page.get("search", { text = "house" }).found[1] or {}).status == "gone" end)
+
+      for _, text in ipairs { "f2", "house/hall/f2" } do
+        local found = page.get("search", { text = text }).found
+        equal({ #found, found[1].path, found[1].status, found[1].gave_up.path }, { 1, "house/hall/f2", "gone", "house" })
+        contains(found[1].gave_up.reason, "blown")
+      end
+      contains(page.get("search", { text = "hall" }).found[1].last_crash.reason, "blown")
+      contains(require("dozor.dashboard.commands").read("why", { "f2" }).text, "supervisor `house` gave up")
+      require("dozor.inspect.queries").dismiss_root "house"
     end)
   end)
 

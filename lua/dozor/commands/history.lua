@@ -17,6 +17,9 @@ local SHOWN_BYTES, ERROR_BYTES = 100, 200 -- of one value, and of an error
 local TRACE_DIGITS = 8 -- enough for `dozor logs`
 local WORKFLOW_VALUES = { "input", "value", "result" }
 
+--- The message for a child without any row; its argument is the path.
+M.NO_HISTORY = "%s has no history; an entity keeps one if it has the option history"
+
 local function brief(value) return text.line(show(value, ""), SHOWN_BYTES) end
 
 local function title_of(row)
@@ -134,7 +137,7 @@ function M.history(client)
   local has_older = args.since
     and nodes.query_one("history_page", { path = record.path }, record.node).rows[1]
   if has_older then return client.out("%s has no history since %s\n", record.path, text.clock(args.since)) end
-  serve.refuse("%s has no history; an entity keeps one if it has the option history", record.path)
+  serve.refuse(M.NO_HISTORY, record.path)
 end
 
 return M

@@ -1,7 +1,6 @@
 --- state_where.lua - `dozor state ls SUPERVISOR --where CONDITION`, which is a `dozor.query`.
 
-local saved_state = require "dozor.store.saved_state"
-local json = require "dozor.json"
+local conditions = require "dozor.commands.conditions"
 local paths = require "dozor.runtime.path"
 local query = require "dozor.query"
 local serve = require "dozor.control.serve"
@@ -12,45 +11,6 @@ local text = require "dozor.control.text"
 local M = {}
 
 local PAGE, STATE_BYTES = 1000, 100
-local OPERATORS = { ["="] = true, ["<"] = true, ["<="] = true, [">"] = true, [">="] = true }
-
---- Parses a word as a JSON number, boolean or string. Any other unquoted word is a string.
-local function value_of(word)
-  local is_json, value = pcall(json.decode, word)
-  local kind = is_json and type(value)
-  if kind == "number" or kind == "boolean" or kind == "string" then return value end
-  if not word:find '^"' then return word end
-end
-
----@return dozor.Condition
-local function condition_of(word)
-  local field, operator, rest = word:match "^([^<>=!~]*)([<>=!~]+)%s*(.*)$"
-  field = field and field:gsub("^%s+", ""):gsub("%f[%s]%s+$", "")
-  if not OPERATORS[operator] then
-    serve.refuse("--where %s: expected a field, one of = < <= > >=, and a value, as in status=held", word)
-  end
-  if not pcall(saved_state.parse_field, "--where", field) then
-    serve.refuse("--where %s: a field consists of letters, digits and _, or is nested, as in a.b", word)
-  end
-
-  local value = value_of(rest)
-  if not saved_state.is_comparable(value) then
-    local expected = "a finite number, true, false, or text of at most 512 bytes with balanced quotes"
-    serve.refuse("--where %s: the value must be %s", word, expected)
-  end
-  return { field, operator, value }
-end
-
---- Parses the values of --where.
----@param words string[]
----@return dozor.Condition[]
-function M.conditions(words)
-  local conditions = {}
-  for i, word in ipairs(words) do
-    conditions[i] = condition_of(word)
-  end
-  return conditions
-end
 
 --- Like `dozor.query`, but a mistake in the query is a usage error.
 ---@param name string
@@ -86,7 +46,7 @@ function M.list(client, path)
     return serve.refuse "--where requires a root supervisor, as in: dozor state ls orders --where status=held"
   end
 
-  local options, count = { where = M.conditions(client.options.where), limit = PAGE }, 0
+  local options, count = { where = conditions.of_option(client.options.where), limit = PAGE }, 0
   local has_more = store.may_exist()
   while has_more do
     local rows, cursor = M.read_page(paths.unescape(path), options)

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local address = require "dozor.routing.address"
+local conditions = require "dozor.commands.conditions"
 local definitions = require "dozor.workflow.definition"
 local json = require "dozor.json"
 local nodes = require "dozor.control.nodes"
@@ -121,7 +122,7 @@ end
 --- Returns the conditions of each query, because a query has no "or".
 ---@return dozor.Condition[][]
 local function selections_of(action, options)
-  local own, selections = state_where.conditions(options.where or {}), {}
+  local own, selections = conditions.of_option(options.where or {}), {}
   if action == "retry" and (options.failed or not options.stuck) then
     table.insert(selections, util.append({ FAILED }, own))
   end

@@ -228,22 +228,26 @@ function M.rows(events, earlier)
   return rows, last
 end
 
---- Drops redundant events: a crash that the child's restart already reports, and repeated reports of the same
---- node joining or leaving.
+--- Drops redundant events: a crash that the child's restart already reports, repeated reports of the same
+--- node joining or leaving, and a new node's reports of the nodes that were there before it.
 ---@param events table[] oldest first
 ---@return table[]
 function M.without_duplicates(events)
-  local reported, seen, kept = {}, {}, {}
+  local reported, incarnations, seen, kept = {}, {}, {}, {}
   for _, event in ipairs(events) do
     if event.ended then reported[event.ended] = true end
+    if event.type == "node_up" then incarnations[event.node_id] = event.incarnation end
   end
 
   for _, event in ipairs(events) do
     local key = event.node_id and event.incarnation and event.node_id .. "/" .. event.incarnation
     local is_reported = event.type == "process_crashed" and reported[event.pid]
     local is_repeated = key and seen[key] == event.type
-    if not is_reported and not is_repeated then kept[#kept + 1] = event end
-    if key then seen[key] = event.type end
+
+    -- Both ends of a new session report a join. An incarnation is the time at which its node started.
+    local is_older = key and event.reason == "joined" and event.incarnation < (incarnations[event.node] or 0)
+    if not (is_reported or is_repeated or is_older) then kept[#kept + 1] = event end
+    if key and not is_older then seen[key] = event.type end
   end
   return kept
 end

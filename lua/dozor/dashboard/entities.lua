@@ -2,6 +2,7 @@
 --- child. Clients have chosen the values, so those are sent as text, and cut.
 
 local core = require "dozor.core"
+local conditions = require "dozor.commands.conditions"
 local crashes = require "dozor.inspect.crashes"
 local dashboard_commands = require "dozor.dashboard.commands"
 local find = require "dozor.inspect.find"
@@ -84,10 +85,12 @@ end
 
 --- Sets `workflow` to "failed" or "stuck" in each of `children` that is such a workflow, whatever the status
 --- of its process. It reads their records.
----@param supervisor string its path
----@param children { id: string }[]
+---@param supervisor? string the path of their supervisor; without it, each child has its own `path`
+---@param children { id: string?, path: string? }[]
 function M.add_workflow_troubles(supervisor, children)
-  local function read(child) return workflow_records.read(paths.join(supervisor, child.id)) end
+  local function read(child)
+    return workflow_records.read(supervisor and paths.join(supervisor, child.id) or child.path)
+  end
   for i, workflow in pairs(store.is_open() and nodes.try_all(children, read, RECORDS_MS) or {}) do
     if workflow.status == "failed" then children[i].workflow = "failed" end
     if workflow_records.is_stuck(workflow) then children[i].workflow = "stuck" end
@@ -143,6 +146,8 @@ local function history(params)
   if not replies[1] then serve.refuse("the node %s", silent[1] and silent[1].why or "has left") end
 
   local page = replies[1].value
+  if not (page.rows[1] or page.after or args.after) then serve.refuse(saved_history.NO_HISTORY, args.path) end
+
   for i, row in ipairs(page.rows) do
     page.rows[i] = with_short_strings(saved_history.describe(row))
   end
@@ -171,7 +176,7 @@ local function gave_up_of(ended, path)
   return { path = ended.path, at = ended.at, reason = text.line(text.cause(cause), 200) }
 end
 
---- Returns the results for the children and supervisors named `word` whose exits a node remembers, by path.
+--- Returns the results for the children and supervisors named `word` that a node remembers as gone, by path.
 local function departed(word)
   local found = {}
   local function add(path, ended)
@@ -183,6 +188,9 @@ local function departed(word)
     local ended = reply.value.ended
     if ended and (ended.path == word or paths.last(ended.path) == word) then add(ended.path, ended) end
 
+    for _, child in ipairs(reply.value.listed or {}) do -- a node of 1.2 sends no such list
+      add(child.path, child.ended)
+    end
     for _, event in ipairs(reply.value.events) do
       if event.path == word or event.child_id == word then add(event.path, ended) end
     end
@@ -208,69 +216,45 @@ local function search(params)
   end
 
   util.append(found, util.sorted_values(gone, "path"))
-  local page, of_paths = util.first(found, PAGE), {}
+  local page, of_paths, entities = util.first(found, PAGE), {}, {}
   for i, entry in ipairs(page) do
     of_paths[i] = entry.path
+    if entry.is_entity then table.insert(entities, entry) end
   end
   M.add_last_crashes(page, of_paths)
+  M.add_workflow_troubles(nil, entities)
   return { found = page, silent = silent }
 end
 M.search = or_text(search)
 
---- Joins the words of a condition that has spaces around its operator, as `balance > 5800` has.
-local function join_conditions(words)
-  local function has_operator(word) return word:find '^[^"]*[<>=]' end
-
-  local joined = {}
-  for _, word in ipairs(words) do
-    local last = joined[#joined]
-    local is_operator = last and not has_operator(last) and word:find "^[<>=!~]"
-    local is_value = last and last:find "^[^<>=]*[<>=]+$" and not has_operator(word)
-    if is_operator or is_value then
-      joined[#joined] = last .. word
-    else
-      table.insert(joined, word)
-    end
-  end
-  return joined
-end
-
---- Splits `status=held name="A B"` into the values of --where.
----@param line? string
----@return string[]
-local function words_of(line)
-  local words, word, is_quoted, is_escaped = {}, {}, false, false
-  for char in ((line or "") .. " "):gmatch "." do
-    if is_quoted or not char:find "%s" then
-      table.insert(word, char)
-    elseif word[1] then
-      table.insert(words, table.concat(word))
-      word = {}
-    end
-    if char == '"' and not is_escaped then is_quoted = not is_quoted end
-    is_escaped = char == "\\" and not is_escaped
-  end
-
-  if word[1] then table.insert(words, table.concat(word)) end
-  return join_conditions(words)
-end
-
---- Refuses conditions that could reveal a redacted value through repeated searches. Any string may contain
+--- Refuses a condition that could reveal a redacted value through repeated searches. Any string may contain
 --- such a value, as a URL does, so strings can be compared only for equality.
-local function refuse_secrets(conditions)
-  for _, condition in ipairs(conditions) do
-    local within
-    for name in condition[1]:gmatch "[^.]+" do
-      if redactor.hides(name, within) then
-        serve.refuse("%s is redacted, so the dashboard does not search it", condition[1])
-      end
-      if name == "headers" or name == "query" then within = name end
+local function refuse_secrets(field, operator, value)
+  local within
+  for name in field:gmatch "[^.]+" do
+    if redactor.hides(name, within) then
+      serve.refuse("%s is redacted, so the dashboard does not search it", field)
     end
-
-    if type(condition[3]) == "string" and condition[2] ~= "=" then
-      serve.refuse("%s: the dashboard compares text only with =; use dozor state ls --where", condition[1])
-    end
+    if name == "headers" or name == "query" then within = name end
   end
+
+  if type(value) == "string" and operator ~= "=" then
+    local form =
+      "%s: the value is not a number, and the dashboard compares text only with =; dozor state ls has no such limit"
+    serve.refuse(form, field)
+  end
+end
+
+--- Returns the conditions in the text of a search box, which may be blank, and the text of each.
+---@param line? string
+local function conditions_of(line)
+  if not (line or ""):find "%S" then return {}, {} end
+
+  local where, texts = conditions.parse(line, "")
+  for _, condition in ipairs(where) do
+    refuse_secrets(unpack(condition))
+  end
+  return where, texts
 end
 
 --- Returns the options with which `dozor workflows` selects the workflows that `list` returns. Raises a usage
@@ -278,9 +262,7 @@ end
 ---@param params { status: string?, where: string? }
 ---@return table<string, any>
 function M.filters_of(params)
-  local options = { where = words_of(params.where) } ---@type table<string, any>
-  refuse_secrets(state_where.conditions(options.where))
-
+  local options = { where = select(2, conditions_of(params.where)) } ---@type table<string, any>
   local status = params.status
   if status == "failed" or status == "stuck" then
     options[status] = true
@@ -312,8 +294,7 @@ end
 --- has its workflow's progress. `status` is the status of a workflow, or "stuck".
 ---@param params { of: string?, where: string?, workflows: string?, status: string?, after: string? }
 local function list(params)
-  local supervisor, where = params.of or "", state_where.conditions(words_of(params.where))
-  refuse_secrets(where)
+  local supervisor, where = params.of or "", conditions_of(params.where)
   if params.status then util.append(where, workflow_records.conditions_of(params.status)) end
 
   if not store.may_exist() then return { rows = {} } end

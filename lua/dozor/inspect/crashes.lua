@@ -12,7 +12,7 @@ local TYPES = { "process_crashed", "child_restarted", "child_stopped" }
 local IS_ORDERLY = util.set_of { "normal", "shutdown", "idle" }
 M.IS_ORDERLY = IS_ORDERLY
 
----@alias dozor.inspect.Crash { path: string, pid: dozor.Pid?, at: number, reason: string }
+---@alias dozor.inspect.Crash { path: string, pid: dozor.Pid?, at: number, reason: string|table }
 
 --- Returns the later of two crashes. If both are of one process, the earlier is its crash report, and the
 --- later is only its restart.
@@ -32,6 +32,11 @@ local function read_all()
     if path ~= "" and not IS_ORDERLY[event.reason] then
       local crash = { path = path, pid = event.ended or event.pid, at = event.timestamp }
       crash.reason = event.reason
+
+      -- The event of a supervisor that has given up lacks the cause, which is the last crash of its children.
+      local inner = event.reason == "max_restarts_exceeded" and by_path[path .. "/"]
+      if inner then crash.reason = { code = event.reason, cause = inner.reason } end
+
       for _, key in ipairs { path, path:match "^.*/" } do
         by_path[key] = M.latest(by_path[key], crash)
       end

@@ -36,8 +36,10 @@ export function actionBar(scope, offers) {
     const plan = await prepare()
     return { ...plan, phase: plan.result ? 'done' : 'asking' }
   })
+  // The second click of a double click may come before the page is redrawn, or may land on a button that has just appeared.
+  const confirm = event => { if (action.phase === 'asking' && event.detail < 2) perform(action) }
   const buttons = action.phase === 'asking'
-    ? [h('span', { class: 'question' }, action.question), h('button', { key: 'yes', class: 'yes', onclick: () => perform(action) }, action.yes),
+    ? [h('span', { class: 'question' }, action.question), h('button', { key: 'yes', class: 'yes', onclick: confirm }, action.yes),
         h('button', { key: 'no', 'data-default': true, onclick: () => { forgetAction(); changed() } }, 'No')]
     : offers.map(offer => h('button', { key: offer.label, disabled: isBusy, onclick: () => choose(offer) }, offer.label, isBusy && action.label === offer.label && ' …'))
   return [buttons.length > 0 && h('div', { key: 'actions', class: `actions ${action.phase === 'asking' ? 'asking' : ''}`, role: 'group', 'aria-label': 'actions', tabindex: -1 }, buttons),

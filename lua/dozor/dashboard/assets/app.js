@@ -69,7 +69,7 @@ function fault() {
   if (!state.fault) return null
   const { message, isRefusal } = state.fault
   const words = capital(message).split('`').map((part, i) => i % 2 ? h('code', {}, part) : part)
-  return h('div', { key: 'fault', class: 'fault', role: 'alert' }, sign('down'), h('p', {}, words, '. ',
+  return h('div', { key: 'fault', class: 'fault', role: 'alert' }, sign('down'), h('p', {}, h('b', {}, noHealth(), '. '), words, '. ',
     state.now && `Showing data from ${clock(state.receivedAt)}. `, !isRefusal && 'The page will update when a node responds.'))
 }
 

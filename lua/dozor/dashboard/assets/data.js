@@ -14,6 +14,7 @@ const SCAN_MS = 35000    // the timeout of a query that may have to read all rec
 const SCAN_PAUSE = 10    // the pause after such a query is at least this many times as long as the query
 const RATE_MS = 20000    // the period of a supervisor's rate
 const MOST_EVENTS = 1000
+const MOST_SEEN = 2000
 const PAGE = 100         // the number of children per query
 
 export const state = {
@@ -27,6 +28,7 @@ export const state = {
   pulse: [],          // each node's worst probe results for each bar of a chart
   routine: { since: Date.now(), starts: 0, sleeps: 0, exits: 0 }, // the events that are counted instead of listed
   fresh: 0,           // how many rows of `events` arrived over the WebSocket
+  seen: new Map(),    // path -> a supervisor as it was last listed, even if it has gone since
   children: new Map() // pid of a supervisor -> { path, status, pages: Map(from -> { rows, receivedAt }), loading: Set }
 }
 
@@ -34,13 +36,24 @@ export let changed = () => {}
 /** Sets the function that is called after each change of `state`. */
 export const onChange = fn => { changed = fn }
 
-/** Moves the key from the URL into the tab's own storage. A tab that has none begins with the last key that was accepted. */
+/**
+ * Sets the URL's parameter `access`, or removes it. Every link of the page inherits it, so a tab that the link opens can
+ * choose a key that has no more rights.
+ */
+function markAccess(access) {
+  const search = access ? `?access=${access}` : ''
+  if (location.search !== search) history.replaceState(null, '', location.pathname + search + location.hash)
+}
+
+const slotOf = access => access ? `key-${access}` : 'key'
+
+/** Moves the key from the URL into the tab's own storage. A tab that has none begins with the last accepted key for its `access`. */
 function takeKey() {
   const given = /[?&]key=([^&]*)/.exec(location.search)?.[1] // percent-encoded, as the node accepts it
   try {
-    const own = given || sessionStorage.getItem('key') || localStorage.getItem('key') || ''
+    const own = given || sessionStorage.getItem('key') || localStorage.getItem(slotOf(new URLSearchParams(location.search).get('access'))) || ''
     sessionStorage.setItem('key', own)
-    history.replaceState(null, '', location.pathname + location.hash)
+    if (given) markAccess('none') // until the node has accepted the key
     return own
   } catch { // without storage, the key stays in the URL
     return given ?? ''
@@ -49,9 +62,13 @@ function takeKey() {
 let isKeyNew = /[?&]key=/.test(location.search)
 const key = takeKey()
 
-/** Saves a key from the URL for new tabs. Other ports of the host cannot read this origin's storage. */
+/** Saves an accepted key from the URL for new tabs. Other ports of the host cannot read this origin's storage. */
 function rememberKey() {
-  try { if (isKeyNew) localStorage.setItem('key', key) } catch { /* storage is disabled */ }
+  const access = state.now.is_read_only && 'read'
+  try {
+    if (isKeyNew) for (const slot of [slotOf(), slotOf(access)]) localStorage.setItem(slot, key)
+    if (sessionStorage.getItem('key')) markAccess(access)
+  } catch { /* storage is disabled */ }
   isKeyNew = false
 }
 
@@ -153,6 +170,15 @@ function addRates(now) {
   return now
 }
 
+/** No node knows the children of a lost node's supervisors, so the page remembers them for the search. */
+function rememberTrees() {
+  for (const tree of list(state.now.supervisors)) {
+    state.seen.delete(tree.path) // so that the oldest comes first
+    state.seen.set(tree.path, tree)
+  }
+  for (const path of [...state.seen.keys()].slice(0, -MOST_SEEN)) state.seen.delete(path)
+}
+
 export async function refresh() {
   if (refreshing) {
     again = true
@@ -166,6 +192,7 @@ export async function refresh() {
     state.receivedAt = Date.now()
     state.fault = null
     rememberKey()
+    rememberTrees()
     renewChildren()
     renewPulse()
   } catch (error) {

@@ -13,6 +13,8 @@ export const short = node => String(node ?? '').replace(/@.*/, '')
 export const rootOf = path => path.split('/')[0]
 export const idOf = path => path.split('/').pop().replace(/%2F|%25/g, escaped => escaped === '%25' ? '%' : '/')
 
+export const pathIn = (tree, child) => `${tree.path}/${child.id.replace(/%/g, '%25').replace(/\//g, '%2F')}`
+
 /** A path for display. A generated id such as sup_7@box-1@10.0.0.1:4369 becomes "sup_7 on box-1". */
 export const labelOf = path => path.replace(/^(sup_\d+)@([^@]+)@[^/]*/, '$1 on $2')
 
@@ -47,5 +49,6 @@ export function clock(ms) {
 export function reason(value) {
   if (value === null || value === undefined) return ''
   if (typeof value !== 'object') return String(value)
+  if (value.code === 'max_restarts_exceeded' && value.cause) return `${value.code}: ${reason(value.cause)}`
   return reason(value.message ?? value.code ?? value.cause ?? JSON.stringify(value))
 }

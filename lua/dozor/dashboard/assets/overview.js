@@ -1,9 +1,9 @@
 // overview.js - the default view: problems, supervision trees, the work of the entities, nodes and recent events.
 
 import { h } from './dom.js'
-import { bytes, clock, duration, idOf, labelOf, list, number, perSecond, plural, rootOf, short, span } from './format.js'
+import { bytes, clock, duration, idOf, labelOf, list, number, pathIn, perSecond, plural, rootOf, short, span } from './format.js'
 import { childrenOf, forgetChildren, isCurrent, setPeriod, state } from './data.js'
-import { childSign, crashNote, empty, isSerious, link, loading, longList, mishaps, nodeMark, problemNote, problemsBelow, problemsOf, shareBar, sign, whyLink } from './parts.js'
+import { childSign, crashNote, empty, isSerious, link, loading, longList, mishaps, nodeMark, problemNote, problemsBelow, problemsOf, shareBar, sign, statusOf, whyLink } from './parts.js'
 import { BRIEF_MS, workTable } from './work.js'
 
 // --------------------------------------------------------------------------------------------------------------- problems --
@@ -65,9 +65,6 @@ function nodeCard(node) {
 const FOLD = 20           // as in server.lua, but sleeping children count too
 const open = new Map()    // path -> whether the supervisor is expanded, if the user has toggled it
 const filters = new Map() // path -> the status by which its children are filtered
-const escape = id => id.replace(/%/g, '%25').replace(/\//g, '%2F')
-
-const pathIn = (tree, child) => `${tree.path}/${escape(child.id)}`
 
 const figures = ({ finished, rate }) => h('span', { class: 'figures', title: 'The messages, jobs and attempts that this subtree has finished, in total and per second' },
   h('span', {}, `${number(finished)} ${finished === 1 ? 'message or job' : 'messages and jobs'}`), h('b', {}, rate === undefined ? '–' : `${perSecond(rate)}/s`))
@@ -85,7 +82,7 @@ function childRow(tree, child, key = child.id) {
   if (!child) return h('div', { key, class: 'child', role: 'listitem' }, h('span', { class: 'wait' }))
   const { is_stopped_manually, retry_in_ms, cause } = list(tree.unhealthy).find(one => one.id === child.id && one.status === child.status) ?? {}
   const path = pathIn(tree, child), crash = child.last_crash
-  const how = [is_stopped_manually ? 'stopped manually' : child.workflow ? `workflow ${child.workflow}` : child.status, ...mishaps(child),
+  const how = [is_stopped_manually ? 'stopped manually' : statusOf(child), ...mishaps(child),
     retry_in_ms && `retrying in ${duration(retry_in_ms)}`].filter(Boolean).join(', ')
   return h('div', { key, class: 'child', role: 'listitem' }, whyLink(path,
     childSign(path, child), h('b', {}, child.id),
@@ -107,8 +104,9 @@ function troubled(tree, shown) {
 }
 
 function allChildren(tree, render) {
+  if (!tree.by_status[filters.get(tree.path)]) filters.delete(tree.path) // the filter's button has gone with its last child
   const status = filters.get(tree.path)
-  const count = status ? tree.by_status[status] || 0 : tree.count
+  const count = status ? tree.by_status[status] : tree.count
   const choose = value => () => {
     filters.set(tree.path, value)
     forgetChildren(tree.pid)
@@ -281,7 +279,7 @@ function happenings() {
 export function overview(_, render) {
   const now = state.now
   const trees = list(now.supervisors), entities = list(now.work).filter(entry => entry.has_entities)
-  return h('div', { key: 'overview', class: 'columns' },
+  return h('div', { key: 'overview', class: 'columns overview' },
     h('div', { class: 'main' },
       h('section', { 'aria-label': 'What needs attention' }, problemList(list(now.problems))),
       h('section', { key: 'trees' }, h('h2', {}, 'Supervision trees'),

@@ -56,6 +56,9 @@ export const problemNote = ({ severity, code, cause }) => h('small', { class: `n
 export const crashNote = (crash, whose = '') => h('small', { class: 'note crash', title: crash.reason },
   `last crash ${clock(crash.at)}${whose}: ${crash.reason}`)
 
+/** A workflow that has failed or is stuck may still have a running process. */
+export const statusOf = child => child.workflow ? `workflow ${child.workflow}` : child.status
+
 /** How often a child has restarted, and how often its members have crashed. Each item is false if there is nothing to say. */
 export const mishaps = ({ status, restarts, member_crashes }) => [restarts > 0 && `restarted ${plural(restarts, 'time')}${status ? '' : ' recently'}`,
   member_crashes > 0 && `${plural(member_crashes, 'crash', 'crashes')} of members`]

@@ -1,10 +1,10 @@
 // work.js - the supervisors of entities: their table on the overview, the page of one, and the search.
 
 import { h } from './dom.js'
-import { clock, duration, idOf, list, number, perSecond, plural, short, span } from './format.js'
+import { clock, duration, idOf, labelOf, list, number, pathIn, perSecond, plural, short, span } from './format.js'
 import { resource, state } from './data.js'
 import { actionBar, bulkOffer } from './actions.js'
-import { card, childSign, crashNote, empty, hashOf, isSerious, link, loading, mishaps, pager, pill, problemNote, problemsBelow, problemsOf, sign, tableRow, whyLink } from './parts.js'
+import { card, childSign, crashNote, empty, hashOf, isSerious, link, loading, mishaps, pager, pill, problemNote, problemsBelow, problemsOf, sign, statusOf, tableRow, whyLink } from './parts.js'
 
 const entities = resource('entities')
 const summary = resource('workflows')
@@ -158,21 +158,40 @@ export function routeOfSearch(text) {
 const gaveUpNote = ({ path, at, reason }) => h('small', { class: 'note crash' }, `${path} gave up at ${clock(at)}: ${reason}`)
 
 const resultRow = child => h('li', { key: child.path }, whyLink(child.path, childSign(child.path, child), h('b', {}, child.path),
-  h('span', { class: 'text dim' }, [child.status, ...mishaps(child)].filter(Boolean).join(', '), problemsOf(child.path).map(problemNote),
+  h('span', { class: 'text dim' }, [statusOf(child), ...mishaps(child)].filter(Boolean).join(', '), problemsOf(child.path).map(problemNote),
     child.gave_up && child.gave_up.reason !== child.last_crash?.reason && gaveUpNote(child.gave_up), child.last_crash && crashNote(child.last_crash))))
+
+const lostNodes = () => list(state.now.nodes).filter(node => node.status === 'lost')
+const lossOf = node => `${node.name} was lost at ${clock(node.since)} (${node.reason})`
+
+/** Rows for the children that the page has seen under a supervisor that has gone with its node or with a problem. */
+function goneRows(text, found) {
+  return [...state.seen.values()].filter(tree => !treeOf(tree.path)).flatMap(tree => {
+    const lost = lostNodes().find(node => node.id === tree.node)
+    const problem = list(state.now.problems).find(({ path }) => path && `${tree.path}/`.startsWith(`${path}/`))
+    const cause = lost ? `node ${lossOf(lost)}` : problem && `${labelOf(problem.subject)}: ${problem.cause}`
+    return list(tree.children).map(child => pathIn(tree, child))
+      .filter(path => cause && [path, idOf(path)].includes(text) && !found.some(one => one.path === path))
+      .map(path => h('li', { key: path }, h('span', { class: 'row' }, sign('gone'), h('b', {}, path),
+        h('span', { class: 'text dim' }, 'gone', h('small', { class: 'note crash' }, cause)))))
+  })
+}
+
+const lostNote = node => h('p', { class: 'banner' }, sign('lost'), `Node ${lossOf(node)}, so the children of its own supervisors are gone.`)
 
 const silentNote = ({ node, why }) => h('p', { class: 'banner' }, sign('silent'), `Node ${short(node)} ${why}, so its children were not searched.`)
 
 export function search({ search: text }) {
   const { reply, fault } = results.get({ text })
   const found = list(reply?.found), silent = list(reply?.silent)
-  if (found.length === 1 && found[0].is_entity) location.replace(hashOf({ entity: found[0].path }))
+  const rows = [...found.map(resultRow), ...goneRows(text, found)]
+  if (rows.length === 1 && found[0]?.is_entity) location.replace(hashOf({ entity: found[0].path }))
   const row = (route, ...inside) => h('li', {}, link(route, { class: 'why' }, inside))
   const queries = hasCondition(text) ? list(state.now.work) : []
   return h('div', { key: 'search', class: 'stack' }, h('header', { class: 'page-title' }, h('h1', {}, 'Search')), silent.map(silentNote),
     !reply ? fault ? empty(fault) : loading()
-      : found.length > 0 ? h('ul', { class: 'findings' }, found.map(resultRow))
-        : queries.length === 0 && empty(reply.text ?? [silent.length > 0 ? 'Nothing on the other nodes has the id ' : 'Nothing has the id ', h('b', {}, text), '. To search by state, enter a supervisor and conditions, such as: orders status=held']),
+      : rows.length > 0 ? h('ul', { class: 'findings' }, rows)
+        : queries.length === 0 && [lostNodes().map(lostNote), empty(reply.text ?? [silent.length + lostNodes().length > 0 ? 'Nothing on the other nodes has the id ' : 'Nothing has the id ', h('b', {}, text), '. To search by state, enter a supervisor and conditions, such as: orders status=held'])],
     queries.length > 0 && [h('h2', {}, 'Search with these conditions in'),
       h('ul', { class: 'findings' }, queries.map(({ path }) => row({ supervisor: path, where: text }, h('b', {}, idOf(path)), h('code', { class: 'text dim' }, text))))])
 }

@@ -3,6 +3,7 @@
 local core = require "dozor.core"
 local child_path = require("dozor.runtime.path").join
 local common = require "dozor.inspect.queries.common"
+local ended_roots = require "dozor.routing.ended_roots"
 local last_id = require("dozor.runtime.path").last
 local parent_of = require("dozor.runtime.path").parent_of
 local shared_specs = require "dozor.routing.shared_specs"
@@ -81,11 +82,31 @@ function M.past(args)
   end)
 end
 
+--- Returns the children with this id or path in the specs of the supervisors that have given up or were killed.
+--- A child that was stopped gracefully with its supervisor has left no event.
+---@return { path: string, ended: dozor.inspect.EndedRoot }[]
+local function listed_in_missed_roots(word)
+  local found = {}
+  local function search(ended, parent, spec)
+    for _, child in ipairs(spec and spec.children or {}) do
+      local path = child_path(parent, child.id)
+      if child.id == word or path == word then table.insert(found, { path = path, ended = ended }) end
+      search(ended, path, child.supervisor)
+    end
+  end
+
+  for _, ended in ipairs(supervisor_queries.missed_roots()) do
+    local spec = ended_roots.spec_of(ended.path)
+    search(ended, ended.path, spec and ended.parent and spec.child.supervisor or spec)
+  end
+  return found
+end
+
 --- Returns the history of a name that no longer exists: the exit record of its supervisor, and the
 --- events of the children that match the name. `withdrawn` is its root, if that is a shared supervisor that
---- has stopped on this node.
+--- has stopped on this node. `listed` has the children of that name in the specs of exited supervisors.
 ---@param args { word: string, limit: integer }
----@return { events: dozor.Event[], ended: dozor.inspect.EndedRoot?, withdrawn: string? }
+---@return { events: dozor.Event[], ended: dozor.inspect.EndedRoot?, withdrawn: string?, listed: table[] }
 function M.departed(args)
   local events, word = {}, args.word
   local root = word:match "^[^/]+" or word
@@ -98,7 +119,10 @@ function M.departed(args)
   end
 
   if not ended and #events > 0 then ended = supervisor_queries.ended_above(events[#events].path) end
-  return { events = util.last(events, args.limit), ended = ended, withdrawn = withdrawn }
+
+  local listed = listed_in_missed_roots(word)
+  ended = ended or #events == 0 and listed[1] and listed[1].ended or nil
+  return { events = util.last(events, args.limit), ended = ended, withdrawn = withdrawn, listed = listed }
 end
 
 --- Returns this node's crash events for the given processes.

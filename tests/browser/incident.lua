@@ -221,29 +221,25 @@ case("a search names the nodes that have not responded", function()
   see(".empty", "Nothing on the other nodes")
 end)
 
+--- Opens a link as Ctrl-click does: in a tab that gets no copy of this tab's session storage.
+local function in_tab_of_link(selector, fn) page:in_new_tab(page:run("return document.querySelector(arguments[0]).href", selector), fn) end
+
 case("a wrong key is reported as wrong, and is not remembered", function()
   page:visit(url .. "?key=wrong")
   see(".fault", "The key is wrong")
   assert(page:run "return !/requires a key|respond/.test(document.body.innerText)")
+  in_tab_of_link("nav a", function() see(".state-of-all", "No access") end)
   page:in_new_tab(url, function() see(".how", "live") end)
 end)
 
-case("each tab keeps the rights of its own key", function()
+case("each tab keeps the rights of its own key, and passes no more to a tab that it opens", function()
   page:visit(url .. "?key=r#why=plant")
   see(".how", "read-only")
   page:in_new_tab(url .. "?key=k#why=plant", function() see(".actions", "Restart") end)
+  in_tab_of_link(".sups a", function() see(".how", "read-only") end)
   reload()
   see(".panel .facts", "log")
   assert(page:run("return !document.querySelector('.actions') && !!" .. element(".how", "read-only")), "the tab has gained rights")
-end)
-
-case("a link of a read-only tab, or of one with a wrong key, gives a new tab no more rights", function()
-  for key, expected in pairs { r = { ".how", "read-only" }, wrong = { ".state-of-all", "No access" } } do
-    page:visit(url .. "?key=" .. key)
-    see(unpack(expected))
-    page:in_new_tab(url .. "?key=k#why=plant", function() see(".actions", "Restart") end)
-    page:in_new_tab(page:run "return document.querySelector('nav a').href", function() see(unpack(expected)) end)
-  end
 end)
 
 case("a failed workflow is marked among the results of a search, and a double click retries it once", function()
@@ -326,7 +322,7 @@ local CONFIG = [[return {
 local NODE = [[local dozor = require "dozor"
 os.execute(("echo %d > %s.pid"):format(dozor.uv.os_getpid(), dozor.node():match "^%a+"))
 dozor.supervisor.start_shared { name = "shop", children = { { id = "clerk", behavior = "clerk" } } }
-dozor.supervisor.start { node_selector = "local", children = { { id = "own-" .. dozor.node():match "^%a+", behavior = "clerk" } } }]]
+dozor.supervisor.start { node_selector = "local", children = { { id = "own-" .. dozor.node():match "^%a+", behavior = "counter" } } }]]
 
 local function write(name, text)
   local file = assert(io.open(work .. "/" .. name, "w"))

@@ -195,9 +195,8 @@ local function send(http, file, name, request, from)
     etag = file.etag,
   }
 
-  local response = http.response()
-  response.status = status or response.status
-  response.headers = headers -- they need none of the checks of `http.response`
+  -- These fields need none of the checks of `http.response`.
+  local response = { [KIND] = "response", status = status or 200, headers = headers }
   if status or request.method == "HEAD" then return response end
 
   local at, stop = range_of(request, file)

@@ -1012,6 +1012,14 @@ describe("dozor.http.files", function()
     end)
   end)
 
+  it("streams a large range to a caller that is no connection", function()
+    with_files(function(_, _, top)
+      local options = { headers = { range = "bytes=7-300007" } }
+      local reply = require("dozor.test").request("spec_files_" .. top:match "%w+$", "GET /s/big", options)
+      truthy(reply.status == 206 and reply.body == big:sub(8, 300008))
+    end)
+  end)
+
   it("responds with 416 to a range after the end, and with the whole file to one that it cannot use", function()
     with_files(function(port)
       local c = client.connect(port)

@@ -13,8 +13,8 @@ local NEXT_CONDITION = "%f[%s]%s+[%w_.-]+%s*[!~]?[<>=]"
 
 local function trimmed(text) return text:match "^%s*(.*%S)" or "" end
 
---- Splits a line before each field that an operator follows, except inside a quoted value. So a value may have
---- spaces without quotes. A blank line is one condition, which is invalid.
+--- Splits a line before each field that an operator follows, except inside a quoted value. So a value may
+--- have spaces without quotes. A blank line is one condition, which is invalid.
 ---@return string[]
 local function split(line)
   local texts, at = {}, line:lower():match "^%s*where%s+()[%a_]" or 1
@@ -32,7 +32,7 @@ local function split(line)
   return texts
 end
 
---- Parses a JSON number, boolean or string, or a string in single quotes. Any other unquoted text is a string.
+--- Parses a JSON number, boolean or string, or a string in single quotes. Other unquoted text is a string.
 local function value_of(text)
   local is_json, value = pcall(json.decode, text)
   local kind = is_json and type(value)

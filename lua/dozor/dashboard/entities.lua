@@ -239,8 +239,8 @@ local function refuse_secrets(field, operator, value)
   end
 
   if type(value) == "string" and operator ~= "=" then
-    local form =
-      "%s: the value is not a number, and the dashboard compares text only with =; dozor state ls has no such limit"
+    local form = "%s: the value is not a number, and the dashboard compares text only with =; "
+      .. "dozor state ls has no such limit"
     serve.refuse(form, field)
   end
 end

@@ -42,9 +42,9 @@ local MESSAGES = {
 }
 
 --- Returns a `too_large` error whose message names the limit, and is shown to the client.
----@param message string
+---@param text string
 ---@return table
-function M.too_large(message) return { code = "too_large", message = message, message_for_client = message } end
+function M.too_large(text) return { code = "too_large", message = text, message_for_client = text } end
 
 --- Validates `routes.errors`, and adds the defaults.
 ---@param given? table<string, integer|false>

@@ -75,7 +75,7 @@ local function is_inside(root, link)
   return is_public(real:sub(#root + 1)) and not is_store_file(real)
 end
 
---- The ETag includes the ctime, which no program can set, because reproducible builds give all files one mtime.
+--- Reproducible builds give all files one mtime, so the ETag includes the ctime, which no program can set.
 local function etag_of(size, mtime_sec, mtime_nsec, ctime_sec, ctime_nsec)
   return ('"%x-%x-%x-%x-%x"'):format(mtime_sec, mtime_nsec, ctime_sec, ctime_nsec, size)
 end
@@ -142,7 +142,7 @@ local function stream(http, file, connection, at, stop)
   end
 end
 
---- Returns the status that replaces the file if a condition of the request is false (RFC 9110, section 13.2.2).
+--- Returns the status for a request with a condition that is false (RFC 9110, section 13.2.2), or nil.
 local function status_of_conditions(request, etag)
   local required, known = request.headers["if-match"], request.headers["if-none-match"]
   if required and required ~= "*" and not required:gsub('W/"', ""):find(etag, 1, true) then return 412 end

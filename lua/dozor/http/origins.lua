@@ -12,7 +12,7 @@ local EXPECTED_ENTRY = "a page's origin, as http(s)://host[:port] without a path
 local DEFAULT_PORTS = { http = ":80", https = ":443" }
 local LOGGED_BYTES = 200
 
---- Returns an origin in lower case, without its scheme's default port and without a final dot in its host name.
+--- Returns an origin in lower case, without its scheme's default port or its host name's final dot.
 ---@param origin string
 ---@return string
 local function canonical(origin)

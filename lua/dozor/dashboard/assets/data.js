@@ -14,7 +14,7 @@ const SCAN_MS = 35000    // the timeout of a query that may have to read all rec
 const SCAN_PAUSE = 10    // the pause after such a query is at least this many times as long as the query
 const RATE_MS = 20000    // the period of a supervisor's rate
 const MOST_EVENTS = 1000
-const MOST_SEEN = 2000
+const MOST_SEEN = 2000   // the number of supervisors that the page remembers
 const PAGE = 100         // the number of children per query
 
 export const state = {

@@ -82,8 +82,8 @@ function M.past(args)
   end)
 end
 
---- Returns the children with this id or path in the specs of the supervisors that have given up or were killed.
---- A child that was stopped gracefully with its supervisor has left no event.
+--- Returns the children with this id or path in the specs of the supervisors that have given up, or were
+--- killed or stopped. A child that was stopped gracefully with its supervisor has left no event.
 ---@return { path: string, ended: dozor.inspect.EndedRoot }[]
 local function listed_in_missed_roots(word)
   local found = {}

@@ -1014,9 +1014,25 @@ describe("dozor.http.files", function()
 
   it("streams a large range to a caller that is no connection", function()
     with_files(function(_, _, top)
-      local options = { headers = { range = "bytes=7-300007" } }
-      local reply = require("dozor.test").request("spec_files_" .. top:match "%w+$", "GET /s/big", options)
-      truthy(reply.status == 206 and reply.body == big:sub(8, 300008))
+      local handler, body = dozor.spawn("spec_files_" .. top:match "%w+$"), ""
+      local request = { method = "GET", path = "/s/big", query = {}, headers = { range = "bytes=7-300007" } }
+      local me = dozor.self()
+      local caller = dozor.spawn({
+        init = function() return {} end,
+        handle_cast = function() dozor.send(me, dozor.call(handler, request).status) end,
+        handle_call = function(chunk)
+          dozor.send(me, chunk)
+          return true
+        end,
+      })
+
+      dozor.cast(caller, "download")
+      equal(expect_message(), 206)
+      while #body < 300001 do body = body .. expect_message() end
+      truthy(body == big:sub(8, 300008))
+      wait_until(function() return not is_open(top) end)
+      dozor.stop(caller)
+      dozor.stop(handler)
     end)
   end)
 

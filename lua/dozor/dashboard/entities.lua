@@ -146,7 +146,9 @@ local function history(params)
   if not replies[1] then serve.refuse("the node %s", silent[1] and silent[1].why or "has left") end
 
   local page = replies[1].value
-  if not (page.rows[1] or page.after or args.after) then serve.refuse(saved_history.NO_HISTORY, args.path) end
+  if not (page.rows[1] or page.after or args.after) then
+    page.note = saved_history.NO_HISTORY:format(args.path)
+  end
 
   for i, row in ipairs(page.rows) do
     page.rows[i] = with_short_strings(saved_history.describe(row))

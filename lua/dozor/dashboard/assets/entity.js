@@ -107,9 +107,10 @@ const historyRow = row => h('li', { key: row.seq }, h('time', {}, clock(row.at))
 
 const pages = pager()
 
-function historyCard(path, node) {
+/** A child that saves no state gets no note about its lack of a history. */
+function historyCard(path, { node, behavior }) {
   const { reply, fault } = history.get({ of: path, node, after: pages.cursor(path) })
-  const rows = list(reply?.rows), error = reply ? reply.text : fault, buttons = pages.buttons(history, 'Newer', 'Older')
+  const rows = list(reply?.rows), error = reply ? reply.text ?? (behavior && reply.note) : fault, buttons = pages.buttons(history, 'Newer', 'Older')
   const inside = error ? empty(error) : reply ? h('ol', { class: 'history' }, rows.map(historyRow)) : loading()
   return (rows.length > 0 || error || buttons) && card('History', inside, buttons)
 }
@@ -155,7 +156,7 @@ export function entity(route) {
         lastCrash && card('Last crash', lastCrash),
         workflow && timeline(workflow),
         (saved?.state || saved?.is_damaged) && card('State', savedState(saved) || empty('The saved state is damaged.')),
-        saved && historyCard(path, saved.node)),
+        saved && historyCard(path, saved)),
       h('div', { class: 'main' },
         card('Details', facts(found, reply.info, [...workflow ? workflowFacts(workflow) : [],
           ...saved?.behavior ? [['behaviour', `${saved.behavior}, version ${saved.version}`], ['saved state', bytes(saved.bytes)]] : []])),

@@ -54,7 +54,7 @@ bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest 
 struct busy pressure_examine(const struct vm *vm, struct pid to);
 
 /* True if the process is being stopped or moved. A kill at its deadline would lose all that it has yet to send,
- * so it must not spend its time in pauses. */
+ * so its pauses must be rare and short. */
 bool pressure_has_deadline(const struct proc *p);
 
 /* Call instead of resuming a process whose `pause.kind` is set. Returns true if it is waiting again. */

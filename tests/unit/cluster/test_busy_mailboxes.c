@@ -143,7 +143,8 @@ static void each_waiting_node_may_overdraw_a_full_link(void **state)
     (void)state;
     begin(&s, 3000);
     assert_int_equal(atomic_load(&s.slot->waiting_nodes), 1);
-    busy_mailboxes_announce(&s.w.hosts[1].cluster->router.busy, 0, table_key(s.receiver), s.receiver, 0);
+    busy_mailboxes_announce(&s.w.hosts[1].cluster->router.busy, 0, table_key(s.receiver), s.receiver, 0,
+                            (struct busy){.length = 1});
     assert_int_equal(atomic_load(&s.slot->waiting_nodes), 2);
 
     set_length(&s, LIMIT);

@@ -484,6 +484,15 @@ static bool is_secret(enum redaction redaction, const char *key, size_t len)
     return redaction == REDACT_PARAMETERS ? secret_is_parameter(key, len) : secret_is_field(key, len);
 }
 
+/* True for the field `raw_query` of an HTTP request. The field `query` shows the same parameters, and only
+ * there is it certain where a credential ends. */
+static bool is_raw_query(const char *key, size_t len, struct read map)
+{
+    struct read query;
+    return ascii_equals(key, len, "raw_query") &&
+           read_find(map.at, (size_t)(map.end - map.at), "query", &query);
+}
+
 static int print_pair(struct out *o, struct read *r, struct read map, unsigned depth)
 {
     struct read at_key = *r;
@@ -497,7 +506,7 @@ static int print_pair(struct out *o, struct read *r, struct read map, unsigned d
 
     if (outer == REDACT_NOTHING || read_string(&at_key, &key, &len))
         return print_value(o, r, depth);
-    if (is_secret(outer, key, len)) {
+    if (is_secret(outer, key, len) || is_raw_query(key, len, map)) {
         put_text(o, SECRET_MARK);
         return read_skip(r, NULL, NULL);
     }

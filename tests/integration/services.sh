@@ -144,7 +144,7 @@ local dozor = require "dozor"
 package.path = ... .. "/?.lua;" .. package.path
 local port = dozor.behaviors.get("http_server").port(dozor.spawn("http_server", { { port = 0, behavior = "page" } }))
 local headers = "Cookie: s3cret\r\nX-Auth-Token: s3cret\r\nX-Pin: s3cret\r\nHost: shown\r\n\r\n"
-require("client").connect(port):send("GET /?access_token=s3cret HTTP/1.1\r\n" .. headers):ended()
+require("client").connect(port):send("GET /?access_token=s3cret&password=[a],s3cret HTTP/1.1\r\n" .. headers):ended()
 for type, body in pairs {
   ["application/json"] = '{"password": "s3cret", "user": "ann"}',
   ["application/x-www-form-urlencoded"] = "user=bob&user%5Bpassword%5D=s3cret",

@@ -134,11 +134,12 @@ end)
 
 test("credentials and the listed fields never reach a row", function()
   local ann = start { redact = { "card" } }
-  local request = { headers = { ["x-own"] = "s1", accept = "*" }, query = { key = "s2" }, body = "s3" }
+  local request = { headers = { ["x-own"] = "s1", accept = "*" }, query = { key = "s2", card = "s9" }, body = "s3" }
+  request.raw_query = "key=s2&card=s9"
   ann:set { api_token = "s4", card = "s5", notes = { { card = "s6", url = "https://u:s7@host/" }, request } }
   ann:set_password "s8"
   local rows = rows_of()
-  test.equal(dozor.json.encode(rows):match '[":]s%d', nil)
+  test.equal(dozor.json.encode(rows):match '[":=]s%d', nil)
   test.equal(rows[1].changes.api_token, { new = "<redacted>" })
   test.equal(rows[1].argument.notes[1], { url = "https://u:<redacted>@host/" })
   test.equal(rows[1].argument.notes[2].headers, { ["x-own"] = "<redacted>", accept = "*" })

@@ -285,6 +285,8 @@ case("conditions may be written as in SQL, and an entity says why it has no hist
   see(".entities", "lee")
   search "accounts where balance > 5,800"
   see(".empty", "without commas")
+  search "accounts owner = Ann && balance < 5"
+  see(".empty", 'Nothing matches owner = "Ann &&" and balance < 5.')
   go "entity=accounts/lee"
   see('[aria-label="History"]', "keeps one if it has the option history")
 end)

@@ -204,7 +204,8 @@ states_are_listed_by_conditions_and_upgraded() {
   run 0 "$dozor" call boxes/3 '{ set = { status = true, cents = 7000, zip = "007" } }'
   matches "1 2" status=held
   matches 2 status=held "cents >= 5000"
-  matches 2 "status = 'held' and cents >= 5000"
+  matches "" "status=held and cents>=5000"
+  expect err 'compares status with the text `held and cents>=5000`'
   matches 1 "cents<5e3"
   matches 2 zip=11000
   matches 1 'zip="11000"'
@@ -212,7 +213,7 @@ states_are_listed_by_conditions_and_upgraded() {
   matches "" 'status="true"'
   run 0 "$dozor" state ls boxes --where zip=007 --json
   json_is 'j.path == "boxes/3" and j.version == 1 and j.state.cents == 7000'
-  for condition in status status==held status!=held "a b=1" 'zip="1' cents=1e999 cents=5,000 'cents>' ''; do
+  for condition in status status==held status!=held "a b=1" 'zip="1' cents=1e999 ''; do
     run 2 "$dozor" state ls boxes --where "$condition"
     expect err "--where $condition: "
   done

@@ -51,7 +51,23 @@ end)
 describe("conditions", function()
   local conditions = require "dozor.commands.conditions"
 
-  it("are read as an operator may type them", function()
+  --- Returns the conditions of --where, and the warnings.
+  local function of_option(values)
+    local warnings = {}
+    local function err(form, ...) table.insert(warnings, form:format(...)) end
+    return conditions.of_option { options = { where = values }, err = err }, warnings
+  end
+
+  it("take all the text of --where as one value, with a warning if a search would not", function()
+    for _, value in ipairs { "a b=c", "held and seats > 2", "'Ann'", "'t Hooft", "5,800", "Ann ", "a or b=1", "" } do
+      local parsed, warnings = of_option { "note>" .. value }
+      equal({ parsed, #warnings }, { { { "note", ">", value } }, 1 })
+      contains(warnings[1], ("compares note with the text `%s`"):format(value))
+    end
+    equal({ of_option { "and=1", 'note="a b=c"' } }, { { { "and", "=", 1 }, { "note", "=", "a b=c" } }, {} })
+  end)
+
+  it("are read as an operator may type them in a search", function()
     local between = { { "balance", ">", 5800 }, { "balance", "<", 6000 } }
     for line, expected in pairs {
       ["balance>5800 balance<6000"] = between,
@@ -63,10 +79,11 @@ describe("conditions", function()
       ["note = 'a and b=1' zip='7'"] = { { "note", "=", "a and b=1" }, { "zip", "=", "7" } },
       ['note="a \\" b=1\\\\" c="5,800"'] = { { "note", "=", 'a " b=1\\' }, { "c", "=", "5,800" } },
       ["url = http://h/?a=1 day>=2024-01-31"] = { { "url", "=", "http://h/?a=1" }, { "day", ">=", "2024-01-31" } },
+      [ [[path='C:\"new"\' n=1]] ] = { { "path", "=", 'C:\\"new"\\' }, { "n", "=", 1 } },
       ["owner= state=OR"] = { { "owner", "=", "" }, { "state", "=", "OR" } },
     } do
-      local parsed, texts = conditions.parse(line, "")
-      equal({ line, parsed, conditions.of_option(texts) }, { line, expected, expected })
+      local parsed, options = conditions.of_search(line)
+      equal({ line, parsed, of_option(options) }, { line, expected, expected, {} })
     end
   end)
 
@@ -83,7 +100,7 @@ describe("conditions", function()
       ["owner='Ann"] = "balanced quotes",
       ['owner="Ann" Lee'] = "balanced quotes",
     } do
-      local ok, err = pcall(conditions.parse, line, "")
+      local ok, err = pcall(conditions.of_search, line)
       equal({ line, ok }, { line, false })
       contains(require("dozor.control.text").reason(err), cause)
     end

@@ -700,7 +700,19 @@ describe("the dashboard's workflows", function()
       wait_until(function() return dozor.wall_ms() > counted_at + 2 end)
       dozor.ref("refunds", "r2"):start { needs_approval = true }
       contains(page.post("workflows/cancel", { to = "refunds", counted = 1 }).text, "nothing was changed, because 2 workflows match")
-      equal(page.post("workflows/cancel", { to = "refunds", where = counted.bound, counted = counted.matched }).text, "cancelled 1 workflow\n")
+      equal(page.post("workflows/cancel", { to = "refunds", bound = counted.bound, counted = counted.matched }).text, "cancelled 1 workflow\n")
+    end)
+  end)
+
+  it("are counted by the conditions that list them", function()
+    with_refunds(function(page)
+      for id, note in pairs { r1 = "late", r2 = "late", r3 = "late," } do
+        dozor.ref("refunds", id):start { needs_approval = true, note = note }
+      end
+      for where, count in pairs { ["note=late,"] = 1, ["note='late'"] = 2, ["note=late and"] = 0 } do
+        local rows = page.get("entities", { of = "refunds", where = where }).rows
+        equal({ where, #rows, page.post("workflows/cancel", { to = "refunds", where = where, dry_run = 1 }).matched }, { where, count, count })
+      end
     end)
   end)
 

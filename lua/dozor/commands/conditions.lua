@@ -1,5 +1,5 @@
---- conditions.lua - parses the conditions that an operator types, after --where or in the dashboard's search:
---- `status=held seats>2`, or `where owner = 'Ann Lee' and balance > 5800`.
+--- conditions.lua - parses the conditions that an operator types. A value of --where is one condition. The
+--- dashboard's search takes a line of them, such as `where owner = 'Ann Lee' and balance > 5800`.
 
 local json = require "dozor.json"
 local saved_state = require "dozor.store.saved_state"
@@ -10,6 +10,9 @@ local M = {}
 
 local OPERATORS = util.set_of { "=", "<", "<=", ">", ">=" }
 local NEXT_CONDITION = "%f[%s]%s+[%w_.-]+%s*[!~]?[<>=]"
+local EXPECTED = "expected a field, one of = < <= > >=, and a value, as in status=held"
+local TAKEN_AS_TEXT = "dozor: --where compares %s with the text `%s`; give each condition its own --where, "
+  .. "write a number without commas, and put text in double quotes\n"
 
 local function trimmed(text) return text:match "^%s*(.*%S)" or "" end
 
@@ -32,29 +35,21 @@ local function split(line)
   return texts
 end
 
---- Parses a JSON number, boolean or string, or a string in single quotes. Other unquoted text is a string.
+--- Parses a JSON number, boolean or string. Any other text is a string, unless it begins with a double quote.
 local function value_of(text)
   local is_json, value = pcall(json.decode, text)
   local kind = is_json and type(value)
   if kind == "number" or kind == "boolean" or kind == "string" then return value end
-  if not text:find "^['\"]" then return text end
-  return text:match "^'([^']*)'$"
+  if not text:find '^"' then return text end
 end
 
 --- Returns the condition, or nil and what is wrong with it.
 ---@return dozor.Condition?, string?
 local function condition_of(text)
   local field, operator, rest = text:match "^([^<>=!~]*)([<>=!~]+)%s*(.*)$"
-  if not OPERATORS[operator] or trimmed(field):lower() == "and" then
-    return nil, "expected a field, one of = < <= > >=, and a value, as in status=held"
-  end
+  if not OPERATORS[operator] then return nil, EXPECTED end
   if not pcall(saved_state.parse_field, "field", trimmed(field)) then
     return nil, "a field consists of letters, digits and _, or is nested, as in a.b"
-  end
-
-  if rest == "" and operator ~= "=" then return nil, "a value must follow " .. operator end
-  if rest:find "^%-?%d+,%d[%d,.]*$" then
-    return nil, "write a number without commas, as in 5800 or 5.8, or quote the value if it is text"
   end
 
   local value = value_of(rest)
@@ -65,31 +60,57 @@ local function condition_of(text)
   return { trimmed(field), operator, value }
 end
 
---- Returns the conditions in a line, and the text of each. Raises a usage error that quotes a wrong one.
----@param line string
----@param prefix string precedes the quoted condition in an error
----@return dozor.Condition[]
----@return string[] texts
-function M.parse(line, prefix)
-  local conditions, texts = {}, split(line)
-  for i, text in ipairs(texts) do
-    if texts[i + 1] and text:lower():find "%sor$" then
-      serve.refuse('%s%s: "or" is not supported, because all conditions must match', prefix, trimmed(line))
-    end
+--- Rewrites a condition of a search as a value of --where, which knows only double quotes. Returns nil and
+--- the cause for a likely mistake, which --where would take for text.
+---@return string?, string?
+local function option_of(text, is_first, is_last)
+  local head, rest = text:match "^([^<>=]*[<>=]+%s*)(.*)$"
+  if not head or not is_first and head:lower():find "^and%s*[<>=]" then return nil, EXPECTED end
 
-    local condition, problem = condition_of(text)
-    conditions[i] = condition or serve.refuse("%s%s: %s", prefix, text, problem)
+  if not is_last and rest:lower():find "%sor$" then
+    return nil, '"or" is not supported, because all conditions must match'
   end
-  return conditions, texts
+  if rest == "" and head:find "[<>]" then return nil, "a value must follow " .. head:match "[<>=]+" end
+  if rest:find "^%-?%d+,%d[%d,.]*$" then
+    return nil, "write a number without commas, as in 5800 or 5.8, or quote the value if it is text"
+  end
+  if not rest:find "^'" then return text end
+
+  local quoted = rest:match "^'([^']*)'$"
+  if not quoted then return nil, "the value must have balanced quotes" end
+  return ('%s"%s"'):format(head, (quoted:gsub('[\\"]', "\\%0")))
 end
 
---- Returns the conditions in all values of --where.
----@param values string[]
+--- Returns the conditions in a line of the search, and the same as values of --where. Raises a usage error
+--- that quotes a wrong condition.
+---@param line string
 ---@return dozor.Condition[]
-function M.of_option(values)
+---@return string[] options
+function M.of_search(line)
+  local conditions, options, texts = {}, {}, split(line)
+  for i, text in ipairs(texts) do
+    local option, problem = option_of(text, i == 1, i == #texts)
+    if option then
+      options[i], conditions[i], problem = option, condition_of(option)
+    end
+    if problem then serve.refuse("%s: %s", text, problem) end
+  end
+  return conditions, options
+end
+
+--- Returns the conditions in the values of --where. A script may put any text after the operator, so that text
+--- never begins another condition. If the search would read it differently, the user gets a warning.
+---@param client dozor.control.Client
+---@return dozor.Condition[]
+function M.of_option(client)
   local conditions = {}
-  for _, line in ipairs(values) do
-    util.append(conditions, (M.parse(line, "--where ")))
+  for i, text in ipairs(client.options.where or {}) do
+    local condition, problem = condition_of(text)
+    conditions[i] = condition or serve.refuse("--where %s: %s", text, problem)
+
+    local field, _, value = unpack(conditions[i])
+    local is_valid, searched = pcall(M.of_search, text)
+    if not is_valid or searched[1][3] ~= value then client.err(TAKEN_AS_TEXT, field, value) end
   end
   return conditions
 end

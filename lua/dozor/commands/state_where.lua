@@ -46,7 +46,7 @@ function M.list(client, path)
     return serve.refuse "--where requires a root supervisor, as in: dozor state ls orders --where status=held"
   end
 
-  local options, count = { where = conditions.of_option(client.options.where), limit = PAGE }, 0
+  local options, count = { where = conditions.of_option(client), limit = PAGE }, 0
   local has_more = store.may_exist()
   while has_more do
     local rows, cursor = M.read_page(paths.unescape(path), options)

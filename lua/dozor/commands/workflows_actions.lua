@@ -121,8 +121,8 @@ end
 
 --- Returns the conditions of each query, because a query has no "or".
 ---@return dozor.Condition[][]
-local function selections_of(action, options)
-  local own, selections = conditions.of_option(options.where or {}), {}
+local function selections_of(action, client)
+  local options, own, selections = client.options, conditions.of_option(client), {}
   if action == "retry" and (options.failed or not options.stuck) then
     table.insert(selections, util.append({ FAILED }, own))
   end
@@ -256,7 +256,7 @@ function M.run(client)
   check_filters(action, options, path)
   if path then must_be_started(path) end
 
-  local selections = selections_of(action, options)
+  local selections = selections_of(action, client)
   local result = { matched = 0, changed = 0, examples = json.list {}, errors = json.list {} }
   local run = { client = client, action = action, supervisor = supervisor, result = result, lost_calls = 0 }
   run.rate = rate_of(options.rate)

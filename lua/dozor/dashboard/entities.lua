@@ -13,6 +13,7 @@ local process = require "dozor.process"
 local redactor = require "dozor.dashboard.redactor"
 local saved_history = require "dozor.commands.history"
 local serve = require "dozor.control.serve"
+local show = require("dozor.runtime.printer").show
 local state_where = require "dozor.commands.state_where"
 local store = require "dozor.store.client"
 local text = require "dozor.control.text"
@@ -247,12 +248,12 @@ local function refuse_secrets(field, operator, value)
   end
 end
 
---- Returns the conditions in the text of a search box, which may be blank, and the text of each.
+--- Returns the conditions in the text of a search box, which may be blank, and the same as values of --where.
 ---@param line? string
 local function conditions_of(line)
   if not (line or ""):find "%S" then return {}, {} end
 
-  local where, texts = conditions.parse(line, "")
+  local where, texts = conditions.of_search(line)
   for _, condition in ipairs(where) do
     refuse_secrets(unpack(condition))
   end
@@ -261,10 +262,12 @@ end
 
 --- Returns the options with which `dozor workflows` selects the workflows that `list` returns. Raises a usage
 --- error for a condition that `list` refuses.
----@param params { status: string?, where: string? }
+---@param params { status: string?, where: string?, bound: string? } `bound` is a further condition
 ---@return table<string, any>
 function M.filters_of(params)
   local options = { where = select(2, conditions_of(params.where)) } ---@type table<string, any>
+  util.append(options.where, (select(2, conditions_of(params.bound))))
+
   local status = params.status
   if status == "failed" or status == "stuck" then
     options[status] = true
@@ -292,20 +295,30 @@ local function describe_row(supervisor, row, has_workflows)
   return entry
 end
 
+--- Formats conditions with every string in quotes, so that the page can show how it has read a search.
+local function reading_of(where)
+  local texts = {}
+  for i, condition in ipairs(where) do
+    texts[i] = ("%s %s %s"):format(condition[1], condition[2], show(condition[3], ""))
+  end
+  return texts[1] and table.concat(texts, " and ")
+end
+
 --- Returns a page of the saved children of a supervisor that match `where`. With `workflows`, each row also
 --- has its workflow's progress. `status` is the status of a workflow, or "stuck".
 ---@param params { of: string?, where: string?, workflows: string?, status: string?, after: string? }
 local function list(params)
   local supervisor, where = params.of or "", conditions_of(params.where)
+  local reading = reading_of(where)
   if params.status then util.append(where, workflow_records.conditions_of(params.status)) end
 
-  if not store.may_exist() then return { rows = {} } end
+  if not store.may_exist() then return { rows = {}, reading = reading } end
   local options = { where = where, limit = PAGE, after = params.after, timeout_ms = LIST_MS }
   local rows, after = state_where.read_page(paths.unescape(supervisor), options)
   for i, row in ipairs(rows) do
     rows[i] = describe_row(supervisor, row, params.workflows ~= nil)
   end
-  return { rows = rows, after = after }
+  return { rows = rows, after = after, reading = reading }
 end
 M.list = or_text(list)
 

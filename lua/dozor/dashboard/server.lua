@@ -412,9 +412,10 @@ local WORKFLOW_ACTIONS = { retry = true, cancel = true }
 
 --- Runs `dozor workflows` on one workflow, or on those that the query `entities` lists for the same
 --- parameters. With `dry_run`, it only counts them, and returns the condition `bound`, which excludes those
---- that begin later. With `counted`, it refuses if more match. Returns nil for an unknown action.
+--- that begin later if it is passed back. With `counted`, it refuses if more match. Returns nil for an
+--- unknown action.
 ---@param action string
----@param params { to: string?, status: string?, where: string?, dry_run: string?, counted: string? }
+---@param params table<"to"|"status"|"where"|"bound"|"dry_run"|"counted", string?>
 function M.act_on_workflows(action, params)
   if not WORKFLOW_ACTIONS[action] or not params.to then return end
 
@@ -427,9 +428,8 @@ function M.act_on_workflows(action, params)
     end
   end
 
-  local bound = params.dry_run and ("workflow.began_at<=%d"):format(math.ceil(core.wall_ms()))
-  local where = ("%s %s"):format(params.where or "", bound or "")
-  local is_valid, filters = pcall(entities.filters_of, { status = params.status, where = where })
+  local bound = params.bound or params.dry_run and ("workflow.began_at<=%d"):format(math.ceil(core.wall_ms()))
+  local is_valid, filters = pcall(entities.filters_of, util.merge({ bound = bound }, params))
   if not is_valid then return { ok = false, text = text.reason(filters) } end
 
   local options = params.to:find "/" and {} or filters
@@ -439,7 +439,7 @@ function M.act_on_workflows(action, params)
   local reply = dashboard_commands.change("workflows", { action, params.to }, options)
   local outcome = reply.text:gsub("  [%d,]+ %a+ so far\n", "")
   local matched = reply.values[1] and reply.values[1].matched
-  return { ok = reply.ok, text = outcome, matched = matched, bound = bound }
+  return { ok = reply.ok, text = outcome, matched = matched, bound = params.dry_run and bound }
 end
 
 -- ---------------------------------------------------------------------------------------------- listeners --

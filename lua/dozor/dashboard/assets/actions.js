@@ -70,7 +70,7 @@ export const bulkOffer = (name, filter) => ({
     const counted = await act(`workflows/${name}`, { ...filter, dry_run: 1 })
     if (!counted.ok) return { result: counted }
     if (counted.matched === 0) return { result: { ok: true, text: `No workflow to ${name} matches.` } }
-    const confirmed = { ...filter, where: `${filter.where ?? ''} ${counted.bound}`, counted: counted.matched }
+    const confirmed = { ...filter, bound: counted.bound, counted: counted.matched }
     const many = plural(counted.matched, 'workflow')
     return { question: `${capital(name)} ${many} of ${filter.to}?`, yes: `Yes, ${name} ${many}`, run: () => act(`workflows/${name}`, confirmed) }
   }

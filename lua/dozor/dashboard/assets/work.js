@@ -118,7 +118,7 @@ function entityList(route, hasWorkflows) {
       h('input', { name: 'where', type: 'search', value: route.where ?? '', 'aria-label': 'conditions', placeholder: 'Conditions, such as status=held seats>2', spellcheck: 'false', autocomplete: 'off' }),
       h('button', {}, 'Search')),
     hasWorkflows && actionBar(hashOf(route), rows.length > 0 ? bulkOffers(route) : []),
-    h('div', { key: 'list', class: 'scrolls' }, !reply ? fault ? empty(fault) : loading() : rows.length > 0 ? entityTable(rows, hasWorkflows) : empty(reply.text ?? 'Nothing matches.')),
+    h('div', { key: 'list', class: 'scrolls' }, !reply ? fault ? empty(fault) : loading() : rows.length > 0 ? entityTable(rows, hasWorkflows) : empty(reply.text ?? ['Nothing matches', reply.reading && [' ', h('code', {}, reply.reading)], '.'])),
     pages.buttons(entities, 'Previous', 'Next')]
 }
 

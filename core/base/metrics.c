@@ -3,12 +3,14 @@
 #include <sched.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/log.h"
 
 #define COPIES     4u
 #define LINE_CELLS 8u /* number of cells in a cache line */
+#define YIELDS_MAX 100u
 
 /* A new entry is added at the head of its list. A release store publishes it to the acquire loads of the readers.
  * Cells and usages are accessed with relaxed ordering, because no other data depends on them. */
@@ -154,12 +156,19 @@ static inline struct series *find_series(struct metric *m, const char *key, size
 
 /* --- gates --- */
 
-/* Another thread holds a gate for a few nanoseconds, unless it is ending series or has been preempted. */
+/* Another thread holds a gate for a few nanoseconds, unless it is ending series or has been preempted. A long wait
+ * sleeps, because a program's real-time thread does not yield to the ordinary thread that it has preempted. */
 static void hold_gate(struct metrics *all, uint32_t thread)
 {
+    atomic_bool *is_held = &all->gates[thread % METRIC_GATES].is_held;
+
     /* acquire: pairs with release_gate. */
-    while (atomic_exchange_explicit(&all->gates[thread % METRIC_GATES].is_held, true, memory_order_acquire))
-        sched_yield();
+    for (uint32_t tries = 0; atomic_exchange_explicit(is_held, true, memory_order_acquire); tries++) {
+        if (tries < YIELDS_MAX)
+            sched_yield();
+        else
+            nanosleep(&(struct timespec){.tv_nsec = 20000}, nullptr);
+    }
 }
 
 static void release_gate(struct metrics *all, uint32_t thread)
@@ -253,13 +262,14 @@ static void make_room(struct metric *m)
     qsort(found, count, sizeof *found, by_rank);
 
     /* Updates have continued during the search, so a restarted child may have taken a series over. */
+    uint32_t most = m->spec.max_series / 8 + 1;
     for_all_gates(m->all, hold_gate);
-    for (uint32_t i = 0; i < count && i <= m->spec.max_series / 8; i++)
+    for (uint32_t i = 0; i < count && i < most; i++)
         if (is_abandoned(m, found[i].series, &found[i]))
             end_series(m, found[i].series);
     for_all_gates(m->all, release_gate);
 
-    m->searched_at = count == 0 ? now : 0;
+    m->searched_at = count <= most ? now : 0;
     mem_free(found);
 }
 

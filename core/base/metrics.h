@@ -50,7 +50,7 @@ struct metric {
     uint32_t series_count;    /* protected by all->lock */
     _Atomic uint64_t dropped; /* number of times a new series was refused */
     _Atomic uint64_t created; /* counts the new series, and serves as the clock for their last use */
-    /* 1 + the number of exits before the last search for room, if it found none; protected by all->lock */
+    /* 1 + the number of exits before the last search, if it left no series to end; protected by all->lock */
     uint64_t searched_at;
     uint32_t list_count;
     _Atomic(struct series *) lists[]; /* a hash table of the series */

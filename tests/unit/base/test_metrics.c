@@ -122,6 +122,13 @@ static void a_full_metric_is_searched_again_only_after_an_exit(void **state)
     c.exits++;
     count_as(&c, 'b', 0, WRITER_OTHER);
     assert_int_equal(c.questions, 2);
+
+    /* A search that has ended all that it found is not repeated either. */
+    c.exits++;
+    count_as(&c, 'b', 0, FIRST_CHILD + 2);
+    c.questions = 0;
+    count_as(&c, 'c', 0, WRITER_OTHER);
+    assert_int_equal(c.questions, 0);
     metrics_fini(&c.all);
 }
 

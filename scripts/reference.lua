@@ -330,7 +330,10 @@ function SECTIONS.options(out)
 end
 
 function SECTIONS.behaviors(out)
-  local path_of, names = { program = "lua/dozor/program/behaviors/program.lua" }, { "program" }
+  local names, path_of = { "dataset", "program" }, {
+    dataset = "lua/dozor/durable/behaviors/dataset.lua",
+    program = "lua/dozor/program/behaviors/program.lua",
+  }
   for _, name in ipairs(list_files("behaviors", "lua")) do
     path_of[name] = "behaviors/" .. name .. ".lua"
     table.insert(names, name)

@@ -380,7 +380,7 @@ end
 ---@param filter string only tests whose names contain this string are run
 ---@param ... string the test files
 function M.run(filter, ...)
-  runtime_settings.set("is_testing", true) -- see durable/identity.lua
+  runtime_settings.set("is_testing", true) -- see identity.lua and behaviors/dataset.lua in durable/
   supervisor.start_shared = start_everywhere
   for _, path in ipairs { ... } do
     load_tests(path)

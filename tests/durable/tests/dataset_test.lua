@@ -53,7 +53,7 @@ test("the first readers of a worker share one fetch", function()
   assert(handled() - before <= 2, "one fetch, and the follower's first poll")
 end)
 
-test("a follower does not stay in the trace of the first reader", function()
+test("a follower does not join the trace of the first reader", function()
   local traces = {}
   local function record_trace(msg, ...)
     table.insert(traces, core.trace_id() or false)
@@ -69,7 +69,7 @@ test("a follower does not stay in the trace of the first reader", function()
   local trace = ("ab"):rep(16)
   test.request("shop", "GET /", { headers = { traceparent = ("00-%s-%s-01"):format(trace, ("cd"):rep(8)) } })
   test.eventually(function() return #traces == 2 end)
-  test.equal(traces, { trace, false })
+  test.equal(traces, { false, false })
 end)
 
 test("a durable process on another node reads in the middle of a change", function()
@@ -121,16 +121,30 @@ end)
 test("a follower ends after two minutes without a read, and the next read starts another", function()
   start_office()
   dataset.put(PRICES, { tea = 3 })
-  local without = #dozor.processes()
   local first = dataset.get(PRICES)
   for _ = 1, 5 do
     dozor.sleep(50000)
     assert(dataset.get(PRICES) == first, "a copy that is read stays")
   end
 
-  test.eventually(function() return #dozor.processes() == without end, 135000)
+  dozor.sleep(135000)
+  local before = handled()
+  dozor.sleep(20000)
+  test.equal(handled(), before)
   dataset.put(PRICES, { tea = 4 })
   test.equal(dataset.get(PRICES), { tea = 4 })
+end)
+
+test("a copy follows a value that has changed between two runs of the child", function()
+  local function double(state) state.value = { tea = 2 * state.value.tea } end
+  dozor.behaviors.register("edited_dataset", util.merge({ restored = double }, dataset))
+  S.start_shared { name = "office", children = { { id = "prices", behavior = "edited_dataset" } } }
+  dataset.put(PRICES, { tea = 3 })
+  becomes(3)
+
+  S.terminate_child("office", "prices")
+  S.restart_child("office", "prices")
+  becomes(6, 2000)
 end)
 
 test("a first read raises if the child cannot be reached, and a later one succeeds", function()
@@ -148,14 +162,32 @@ test("invalid requests are refused, and change nothing", function()
   local pid = dozor.whereis(PRICES)
   test.raises("bad_argument", dataset.get, nil)
   test.raises("bad_argument", dozor.call, PRICES, { op = "set", value = 1 })
+  test.raises("did you mean 'value'", dozor.call, PRICES, { op = "put", valeu = 1 })
+  test.raises("too_large", dataset.put, PRICES, { tea = ("x"):rep(2 ^ 20) })
   test.equal(dozor.whereis(PRICES), pid)
+  test.equal(dozor.call(PRICES, { op = "get" }), { tea = 3 })
 
-  test.expect_crash "too_large"
-  test.raises("the limit is 1 MiB", dataset.put, PRICES, { tea = ("x"):rep(2 ^ 20) })
-  dozor.sleep(1000)
-  test.equal(dataset.get(PRICES), { tea = 3 })
   dataset.put(PRICES, { tea = 4 })
-  becomes(4, 1000)
+  becomes(4)
+end)
+
+test("a value near a limit is either saved or refused", function()
+  start_office()
+  local pid = dozor.whereis(PRICES)
+
+  --- Puts growing values until one is refused, and returns the error's code.
+  local function first_refusal(value, grow)
+    dataset.put(PRICES, value)
+    for _ = 1, 100 do
+      value = grow(value)
+      local is_saved, err = pcall(dataset.put, PRICES, value)
+      if not is_saved then return err.code end
+    end
+  end
+
+  test.equal(first_refusal(("x"):rep(2 ^ 20 - 40), function(text) return text .. "x" end), "too_large")
+  test.equal(first_refusal({}, function(inner) return { inner } end), "bad_message")
+  test.equal(dozor.whereis(PRICES), pid)
 end)
 
 test("waiting polls are no problem for the health checks", function()

@@ -12,14 +12,18 @@
 ---
 ---     dataset.put(address, value)  dataset.get(address)
 ---
---- The value is plain data of at most 1 MiB. A `put` that cannot be saved crashes the child, which restarts
---- with the old value. Any other `put` replaces each copy as a whole, shortly after the commit. While the
---- child cannot be reached, the copies stay as they are. An invalid call raises `bad_argument`.
+--- The value is plain data of at most 1 MiB. A `put` replaces each copy as a whole, shortly after the commit.
+--- While the child cannot be reached, the copies stay as they are. A larger value raises `too_large`, and any
+--- other invalid call raises `bad_argument`. Such a call changes nothing.
 
+local core = require "dozor.core"
+local check = require "dozor.check"
 local dozor = require "dozor"
-local check = dozor.check
+local runtime_settings = require "dozor.runtime.settings"
+local saved_state = require "dozor.store.saved_state"
+local spawn = require "dozor.runtime.spawn"
 
-local M = { version = 1, durable = { "tag", "value" } }
+local M = { version = 1, durable = { "value" } }
 
 local POLL_MS = 5000 -- the child answers each poll within this time, even if nothing has changed
 local CALL_MS, RETRY_MS = 2 * POLL_MS, 500
@@ -28,8 +32,9 @@ local ANSWER = { [true] = "answer" } -- clients cannot forge it, because JSON ha
 
 -- ---------------------------------------------------------------------------------------------- the child --
 
--- Each value has a unique tag. A counter would not do, because a restored or forgotten state repeats it.
-function M.init() return { tag = false, polls = {} } end
+-- Each value has a unique tag. A counter would not do, because a restored or forgotten state repeats it. The
+-- tag is not saved, because the record may have been changed while the child was stopped.
+function M.init() return { tag = dozor.unique_id(), polls = {} } end
 
 --- Ends the waiting polls. Their followers poll again at once, and so fetch any new value.
 local function answer_polls(state)
@@ -39,15 +44,21 @@ local function answer_polls(state)
   state.polls = {}
 end
 
+--- Raises unless the message is a `put` whose value can be saved. A failed save would crash the child.
+local function check_put(msg)
+  if type(msg) ~= "table" or msg.op ~= "put" then
+    check.fail("msg", 'a table whose op is "put" or "get"', msg)
+  end
+  check.options("msg", msg, { "op", "value" }) -- a misspelt field must not erase the value
+
+  local layout = saved_state.layout("dataset", M)
+  local encoded = saved_state.value(layout, msg)
+  saved_state.check_size(core.own_path() or "a dataset", layout, msg, encoded, nil, true)
+end
+
 function M.handle_call(msg, state, from)
   local op = type(msg) == "table" and msg.op
   if op == "get" then return state.value end
-
-  if op == "put" then
-    state.tag, state.value = dozor.unique_id(), msg.value
-    answer_polls(state)
-    return true
-  end
 
   if op == "poll" then
     if msg.tag ~= state.tag then return { tag = state.tag, value = state.value } end
@@ -56,7 +67,12 @@ function M.handle_call(msg, state, from)
     return dozor.NOREPLY
   end
 
-  return dozor.reject(select(2, pcall(check.fail, "msg", 'a table whose op is "put" or "get"', msg)))
+  local is_valid, err = pcall(check_put, msg)
+  if not is_valid then return dozor.reject(err) end
+
+  state.tag, state.value = dozor.unique_id(), msg.value
+  answer_polls(state)
+  return true
 end
 
 function M.handle_info(msg, state)
@@ -70,7 +86,7 @@ M.before_move = answer_polls
 
 ---@class dozor.dataset.Copy
 ---@field keeper dozor.Pid the process that fetches the value, and then the follower that keeps it current
----@field tag? string|false nil until the value has been fetched
+---@field tag? string nil until the value has been fetched
 ---@field value any
 ---@field error? any why the value could not be fetched
 ---@field was_read? boolean in the current period of IDLE_MS
@@ -86,10 +102,10 @@ local function poll(address, copy)
 end
 
 --- The body of a follower. It is a plain process, because a stopping node would wait for a handler's poll.
+--- It is hidden, so that it neither keeps the host running nor joins the work of the first reader.
 local function follow(address, copy)
-  -- A timer's message has no trace, so the polls do not continue the trace of the first reader.
-  dozor.send_after(0, dozor.self(), "begin")
-  dozor.receive()
+  -- The next test must not find this copy, but the test runner kills only the processes that are not hidden.
+  if runtime_settings.get "is_testing" then dozor.spawn(dozor.sleep, { "infinity" }, { link = true }) end
 
   repeat
     local period_end = dozor.now() + IDLE_MS
@@ -104,7 +120,7 @@ end
 local function fetch(address, copy)
   local ok, err = pcall(poll, address, copy)
   if ok then
-    copy.keeper = dozor.spawn(function() follow(address, copy) end)
+    copy.keeper = spawn.hidden(function() follow(address, copy) end)
   else
     copy.error, copies[address] = err, nil
   end
@@ -117,7 +133,7 @@ local function is_kept(copy) return copy and dozor.alive(copy.keeper) end
 local function begin_copy(address)
   local copy
   check.text("address", address)
-  dozor.spawn(function()
+  spawn.hidden(function()
     copy = copies[address]
     if is_kept(copy) then return end
 

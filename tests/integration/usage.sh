@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# usage.sh DOZOR PLUGIN - the diagnostics of modules, programs and C behaviours, and stubs of C behaviours; the plug-in is
-# usage_plugin.c.
+# usage.sh DOZOR PLUGIN - the diagnostics of modules, programs, datasets and C behaviours, and stubs of C behaviours; the
+# plug-in is usage_plugin.c.
 dozor="$1" plugin="$2"
 source "$(dirname "${BASH_SOURCE[0]}")/queue_lib.sh"
 
@@ -23,20 +23,33 @@ end
 return dozor.entity(Stage)
 LUA
 write behaviors/filler.lua <<<'return { init = function() require "lib.dedupe" (("z"):rep(4 * 2 ^ 20)) return {} end }'
+# Only other files refer to the functions of these two modules: a behaviour's file, and dozor's list of behaviours.
+for name in by_file by_dozor; do
+  write "lib/$name.lua" <<<'local seen = {} return { add = function(key) seen[key] = true end }'
+done
+write behaviors/adder.lua <<<'local add = require("lib.by_file").add return { init = function(key) add(key) return {} end }'
 write modules.lua <<'LUA'
 local dozor = require "dozor"
+local add = require("lib.by_dozor").add
+dozor.behaviors.register("registered", { init = function(key) add(key) return {} end })
+for _, name in ipairs { "adder", "registered" } do dozor.spawn(name, { name .. ("a"):rep(2 * 2 ^ 20) }) end
 dozor.supervisor.start_shared { name = "stages", child_template = { behavior = "stage" } }
 dozor.ref("stages", "s"):fill()
 for _ = 1, 2 do dozor.spawn("filler", {}, { own_worker = true }) end
 io.stderr:write "ready\n"
 LUA
 
+# A stalled worker is left out of one listing, so the test repeats this as a whole.
+lists_all_modules() {
+  lists '^ *1[89][.0-9]* MiB .* module lib.dedupe' ps --by memory &&
+    [ "$(grep -cE '^ *(3[0-9]{3} KiB .* behaviour stage|2[0-9]{3} KiB .* module lib.by_)' "$work/out.log")" = 3 ]
+}
+
 ps_lists_large_modules_summed_over_the_workers() {
   start_node modules.lua
-  wait_until lists '^ *1[89][.0-9]* MiB .* module lib.dedupe' ps --by memory || fail "the module is not listed"
-  grep -qE '^ *3[0-9]{3} KiB .* behaviour stage' "$work/out.log" || fail "the behaviour's file is not listed"
-  [ "$(grep -cE 'module |behaviour |global' "$work/out.log")" = 2 ] || fail "small modules are listed"
-  run 0 "$dozor" ps --by memory --json
+  wait_until lists_all_modules || fail "a module or the behaviour's file is not listed with its size"
+  [ "$(grep -cE 'module |behaviour |global' "$work/out.log")" = 4 ] || fail "small modules are listed"
+  wait_until lists stages/s ps --by memory --json || fail "the JSON lacks the processes"
   ! says out dedupe || fail "the JSON lists a module"
 }
 
@@ -60,23 +73,35 @@ series_count() { scrape && [ "$(grep -c '^dozor_program' "$work/out.log")" = "$1
 ps_and_metrics_count_a_program_with_its_descendants() {
   start_node programs.lua
   wait_until lists '^ *([6-9][0-9]|[1-9][0-9][0-9])[.0-9]* MiB .*feeds/hog' ps 1 --by memory || fail "by memory"
-  run 0 "$dozor" ps --by memory
+  wait_until lists 'MiB .*feeds/hog' ps --by memory || fail "the program is not listed"
   [ "$(grep -c feeds/hog "$work/out.log")" = 1 ] || fail "the program is listed twice"
   wait_until lists '^ *[1-9][0-9]* .*feeds/hog' ps --by cpu || fail "by cpu"
 
-  series_count 4 || fail "each program has not two series"
+  wait_until series_count 4 || fail "each program has not two series"
   grep -qE '^dozor_program_cpu_seconds_total\{node="n",child="feeds/hog"\} .*[1-9]' "$work/out.log" || fail "no CPU time"
   grep -qE '^dozor_program_memory_bytes\{node="n",child="feeds/hog"\} [0-9]{8}' "$work/out.log" || fail "no memory"
+  lua 'for _, metric in ipairs(require("dozor.inspect.queries.node").metrics()) do print(metric.name) end'
+  ! says out dozor_program_ || fail "the dashboard's query measures the programs"
   lua 'dozor.kill(dozor.supervisor.child("feeds", "job").pid)'
   run 0 "$dozor" stop feeds/hog
   wait_until series_count 0 || fail "ended programs keep their series"
 }
 
+write reader.lua <<'LUA'
+local dozor = require "dozor"
+dozor.supervisor.start_shared { name = "office", children = { { id = "prices", behavior = "dataset" } } }
+dozor.behaviors.get("dataset").get(dozor.address("office", "prices"))
+dozor.supervisor.stop "office"
+assert(#dozor.processes() == 1, "a process keeps the host running")
+LUA
+
+the_copy_of_a_dataset_is_no_listed_process() { run 0 "$dozor" run --store memory "$work/reader.lua"; }
+
 write decoders.lua <<'LUA'
 local dozor = require "dozor"
 dozor.supervisor[...] { name = "feeds", children = { { id = "camera", behavior = "decoder", args = { "camera" } } } }
 io.stderr:write "ready\n"
-while true do dozor.call(dozor.address("feeds", "camera"), "frame") end
+while true do dozor.call(dozor.address("feeds", "camera"), "frame", "infinity") end
 LUA
 
 the_profile_names_a_c_behaviour_and_its_child() {
@@ -112,8 +137,8 @@ write exchanges.lua <<'LUA'
 local dozor = require "dozor"
 for _ = 1, 8 do
   local pid = dozor.spawn("slow", {}, { spread = true })
-  for _ = 1, 2000 do dozor.call(pid, 0) end
-  dozor.call(pid, 20)
+  for _ = 1, 2000 do dozor.call(pid, 0, "infinity") end
+  dozor.call(pid, 20, "infinity")
 end
 require "gauges" "start"
 require "gauges" "start_shared"
@@ -181,4 +206,4 @@ a_test_replaces_a_c_behaviour() {
 
 run_tests ps_lists_large_modules_summed_over_the_workers ps_and_metrics_count_a_program_with_its_descendants \
   the_profile_names_a_c_behaviour_and_its_child a_c_childs_gauge_ends_after_workers_have_changed_threads \
-  a_test_replaces_a_c_behaviour
+  a_test_replaces_a_c_behaviour the_copy_of_a_dataset_is_no_listed_process

@@ -11,35 +11,83 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local MIN_BYTES = 2 ^ 20 -- on all workers together
+local MAX_FIELDS, MAX_VALUES = 1000, 50000 -- bound the search for the variables of the files
+
+local function is_users_function(value)
+  return type(value) == "function" and debug.getinfo(value, "S").source:find "^@" ~= nil
+end
+
+--- Returns the values of this worker's files, and the title of each value's file, or false if it is dozor's.
+--- Those come first, so that what a user's file shares with dozor counts for dozor.
+local function list_files()
+  local values, title_of, users = {}, {}, {}
+
+  local function add(value, title)
+    if title_of[value] ~= nil then return end
+    title_of[value] = title
+    table.insert(values, value)
+  end
+
+  for name, value in pairs(package.loaded) do
+    local title = name == "_G" and "global variables" or "module " .. tostring(name)
+    if (title .. "."):find "^module dozor%." then
+      add(value, false)
+    else
+      users[title] = value
+    end
+  end
+
+  for _, title in ipairs(util.sorted_keys(users)) do
+    add(users[title], title)
+  end
+  for _, name in ipairs(util.sorted_keys(sources.compiled)) do
+    add(sources.compiled[name], "behaviour " .. name)
+  end
+  return values, title_of, add
+end
+
+--- Like `list_files`, but adds the functions of the users' files, and the tables in their upvalues.
+--- Otherwise a module's table would count for any earlier file that refers to one of the module's functions.
+local function list_variables()
+  local values, title_of, add = list_files()
+
+  local function add_functions(file)
+    local count = 0
+    for _, field in next, file do
+      if is_users_function(field) then add(field, title_of[file]) end
+      count = count + 1
+      if count == MAX_FIELDS then break end
+    end
+  end
+
+  local function add_upvalues(fn)
+    for i = 1, debug.getinfo(fn, "u").nups do
+      local _, value = debug.getupvalue(fn, i)
+      if type(value) == "table" or is_users_function(value) then add(value, title_of[fn]) end
+    end
+  end
+
+  for i = 1, #values do
+    if title_of[values[i]] and type(values[i]) == "table" then add_functions(values[i]) end
+  end
+  for _, value in ipairs(values) do -- the list grows meanwhile
+    if #values < MAX_VALUES and title_of[value] and is_users_function(value) then add_upvalues(value) end
+  end
+  return values, title_of
+end
 
 --- The body of "@modules". Replies to one call with the bytes of each of this worker's files, by title.
 function M.serve()
   local call = process.receive(10000)
   if not call then return end
 
-  -- dozor's own modules are weighed first, so that what a user's module shares with them counts for them.
-  local values, users = {}, {}
-  for name, value in pairs(package.loaded) do
-    local title = name == "_G" and "global variables" or "module " .. tostring(name)
-    if (title .. "."):find "^module dozor%." then
-      table.insert(values, value)
-    else
-      users[title] = value
-    end
-  end
-  for name, value in pairs(sources.compiled) do
-    users["behaviour " .. name] = value
-  end
+  local values, title_of = list_variables()
+  local sizes, bytes = util.append({}, values), {}
+  core.weigh(sizes)
 
-  local titles, own_count = util.sorted_keys(users), #values
-  for _, title in ipairs(titles) do
-    table.insert(values, users[title])
-  end
-  core.weigh(values)
-
-  local bytes = {}
-  for i, title in ipairs(titles) do
-    bytes[title] = values[own_count + i]
+  for i, value in ipairs(values) do
+    local title = title_of[value]
+    if title then bytes[title] = (bytes[title] or 0) + sizes[i] end
   end
   process.reply(call.from, bytes)
 end

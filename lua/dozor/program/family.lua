@@ -4,11 +4,16 @@ local dozor = require "dozor"
 local ffi = require "ffi"
 local util = require "dozor.runtime.util"
 
-ffi.cdef 'int dozor_getpgid(int) __asm__("getpgid");'
+ffi.cdef [[
+  int dozor_getpgid(int) __asm__("getpgid");
+  int dozor_getpagesize(void) __asm__("getpagesize");
+]]
 
 local M = {}
 
 local TICKS_PER_SECOND = 100 -- in /proc, on every architecture that dozor supports
+-- Captures the fields 14 to 17 and 24 of /proc/PID/stat. The second field is the name, in parentheses.
+local STAT_USAGE = "^.*%)" .. (" %S+"):rep(11) .. (" (%d+)"):rep(4) .. (" %S+"):rep(6) .. " (%d+)"
 
 M.MEMORY_INTERVAL_MS = 2000
 M.IS_SIMULATED = dozor.sim.seed() ~= nil
@@ -97,7 +102,7 @@ local function family_of(program)
 
   -- The program may have started since the scan, and any process may have exited.
   for _, pid in ipairs(util.append({ program.pid }, recent_members(program.pid))) do
-    if parent_of(pid, program.pid) then add(pid) end
+    if not family[pid] and parent_of(pid, program.pid) then add(pid) end
   end
   return family
 end
@@ -114,16 +119,19 @@ function M.memory_of(program, is_exact)
   return kib * 1024
 end
 
---- Sums the CPU time of the program's processes, and of the children for which they have waited, in seconds.
-function M.cpu_seconds_of(program)
-  local ticks = 0
+--- Returns the resident memory of the program's processes, and their CPU time, which includes that of the
+--- children for which they have waited.
+---@return { bytes: number, seconds: number }
+function M.usage_of(program)
+  local ticks, pages = 0, 0
   for pid in pairs(family_of(program)) do
-    local fields = util.words(M.read_proc(pid, "stat"):match "^.*%) (.*)" or "", "%S+") -- after the name
-    for i = 12, 15 do -- utime, stime, cutime and cstime
-      ticks = ticks + tonumber(fields[i] or 0)
+    local user, system, children_user, children_system, resident = M.read_proc(pid, "stat"):match(STAT_USAGE)
+    if resident then -- the process may have exited
+      ticks = ticks + tonumber(user) + tonumber(system) + tonumber(children_user) + tonumber(children_system)
+      pages = pages + tonumber(resident)
     end
   end
-  return ticks / TICKS_PER_SECOND
+  return { bytes = pages * ffi.C.dozor_getpagesize(), seconds = ticks / TICKS_PER_SECOND }
 end
 
 return M

@@ -31,11 +31,11 @@ local function take_list(all)
   return {}
 end
 
---- Returns `measure(program)` for each series of the list, by the pid of the program's dozor process.
-local function measure_all(list, measure)
+--- Returns the usage of each program of the list, by the pid of the program's dozor process.
+local function measure_all(list)
   local found, turn_began = {}, core.now()
   for _, series in ipairs(list) do
-    found[series.labels[1]] = measure { pid = series.cells[1] }
+    found[series.labels[1]] = program_family.usage_of { pid = series.cells[1] }
     if core.now() - turn_began >= TURN_MS then
       process.sleep(1)
       turn_began = core.now()
@@ -44,24 +44,28 @@ local function measure_all(list, measure)
   return found
 end
 
---- Returns the resident memory of each program and its descendants. May wait.
----@return table<dozor.Pid, number> bytes
-function M.memory() return measure_all(take_list(metrics.read()), program_family.memory_of) end
-
---- Returns the CPU time of each program and its descendants. May wait.
----@return table<dozor.Pid, number> seconds
-function M.cpu_seconds() return measure_all(take_list(metrics.read()), program_family.cpu_seconds_of) end
+--- Returns the resident memory or the CPU time of each program and its descendants. May wait.
+---@param unit "bytes"|"seconds"
+---@return table<dozor.Pid, number>
+function M.measure(unit)
+  local found = measure_all(take_list(metrics.read()))
+  for pid, usage in pairs(found) do
+    found[pid] = usage[unit]
+  end
+  return found
+end
 
 --- Replaces the list among the metrics with the usage of the programs that are children. May wait.
 ---@param all dozor.inspect.Metric[]
 function M.export(all)
   local list = take_list(all)
+  local usages = measure_all(list)
 
-  local function add(name, kind, help, measure)
-    local values, series = measure_all(list, measure), {}
+  local function add(name, kind, help, unit)
+    local series = {}
     for _, program in ipairs(list) do
       local pid, child = unpack(program.labels)
-      if child ~= "" then table.insert(series, { labels = { child }, cells = { values[pid] } }) end
+      if child ~= "" then table.insert(series, { labels = { child }, cells = { usages[pid][unit] } }) end
     end
 
     local metric = { name = name, type = kind, help = help, labels = { "child" }, buckets = {}, dropped = 0 }
@@ -70,9 +74,9 @@ function M.export(all)
   end
 
   local help = "CPU time of a program and its descendants (experimental)."
-  add("dozor_program_cpu_seconds", "counter", help, program_family.cpu_seconds_of)
+  add("dozor_program_cpu_seconds", "counter", help, "seconds")
   help = "Resident memory of a program and its descendants (experimental)."
-  add("dozor_program_memory_bytes", "gauge", help, program_family.memory_of)
+  add("dozor_program_memory_bytes", "gauge", help, "bytes")
 end
 
 return M

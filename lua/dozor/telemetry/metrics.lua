@@ -381,6 +381,7 @@ function M.text(node_id, plain)
   add("dozor_broadcasts_dropped", "counter", help, (core.broadcast_totals()))
 
   local recorded = queries.metrics()
+  require("dozor.program.usage").export(recorded)
   supervisor_families(add, recorded)
   work_families(add)
   server_families(add, host.servers)

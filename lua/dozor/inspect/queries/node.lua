@@ -217,9 +217,7 @@ function M.metrics()
     metrics.define("gauge", "dozor_node_capacity", { help = "The limit of dozor_node_load." }):set(capacity)
   end
 
-  local all = metrics.read()
-  require("dozor.program.usage").export(all)
-  return all
+  return metrics.read()
 end
 
 --- Returns this node's coordinator, if it has one.

@@ -101,9 +101,9 @@ end
 --- Lists the processes that are using the CPU. The score is a percentage of one core.
 local function busiest(limit)
   local program_usage = require "dozor.program.usage"
-  local began, before = core.now(), program_usage.cpu_seconds()
+  local began, before = core.now(), program_usage.measure "seconds"
   local seen, samples = sample()
-  local took_seconds, programs = (core.now() - began) / 1000, program_usage.cpu_seconds()
+  local took_seconds, programs = (core.now() - began) / 1000, program_usage.measure "seconds"
   for pid, seconds in pairs(programs) do
     programs[pid] = math.max(0, math.floor((seconds - (before[pid] or 0)) * 100 / took_seconds + 0.5))
   end
@@ -158,7 +158,7 @@ function M.processes(args)
     if args.by == "memory" then
       local answered = util.sorted_keys(found.marks) -- only the threads that have replied have marks
       found.modules = require("dozor.inspect.modules").largest(answered, math.max(1, deadline - core.now()))
-      add_programs(found.list, require("dozor.program.usage").memory(), args.limit)
+      add_programs(found.list, require("dozor.program.usage").measure "bytes", args.limit)
     elseif args.by == "handled" then
       -- The rate is the difference between two scans, scaled to one second.
       local began = core.now()

@@ -41,8 +41,17 @@ local TYPES = {
   woff = "font/woff",
   woff2 = "font/woff2",
   mp3 = "audio/mpeg",
+  m4a = "audio/mp4",
+  aac = "audio/aac",
+  flac = "audio/flac",
+  ogg = "audio/ogg",
+  opus = "audio/ogg",
+  wav = "audio/wav",
   mp4 = "video/mp4",
+  mov = "video/quicktime",
   webm = "video/webm",
+  m3u8 = "application/vnd.apple.mpegurl",
+  vtt = "text/vtt" .. TEXT,
 }
 
 --- False for `..` and for hidden files such as .git and .env. RFC 8615 defines .well-known.

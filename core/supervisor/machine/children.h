@@ -77,6 +77,8 @@ void children_set_spec(struct sup *s, struct sup_child *c, const struct child_sp
 void children_move_last(struct sup *s, struct sup_child *c);
 void children_set_phase(struct sup *s, struct sup_child *c, enum child_phase phase);
 void children_set_status(struct sup *s, struct sup_child *c, enum sup_status status);
+/* Records whether a pending child waits for room. Any other status clears that flag. */
+void children_set_lacks_room(struct sup *s, struct sup_child *c, bool lacks_room);
 /* Records the child's new process in the indexes and counters. */
 void children_attach(struct sup *s, struct sup_child *c, const struct sup_started *started);
 /* Records that the child's process has exited, and saves the reason. `next` is the child's new phase, either

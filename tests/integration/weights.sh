@@ -54,6 +54,12 @@ a_reload_counts_new_weights_and_says_what_will_not_fit() {
   wait_until carries 40 || fail "the pending child has not started"
   wait_until status_says healthy || fail "the problem does not clear"
   [ "$(pids)" = "$before" ] || fail "a new weight has restarted a child"
+
+  # An ordinary child gives up its room in a restart, so the plan must say that it will not get it back.
+  local changed='{ id = "x", behavior = "cache", args = { { max_entries = 5 } }, weight = 3 }'
+  sed -i "/plain/s/child \"x\"/$changed/" cluster.lua
+  run 0 "$dozor" reload --dry-run
+  expect out "will be pending: no room for the weight 3"
 }
 
 run_tests a_reload_counts_new_weights_and_says_what_will_not_fit

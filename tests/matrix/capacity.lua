@@ -50,11 +50,13 @@ local function problems()
 end
 
 for _, kind in ipairs { "start", "start_shared" } do
-  --- Starts children c1, c2 and so on with these weights on node B alone, and then starts node C.
-  local function start(by, weights, capacity_of_b, capacity_of_c, running)
+  --- Starts children c1, c2 and so on with these weights on node B alone, and then starts node C. With
+  --- `is_nested`, each child is a subtree without a weight, whose only child has the weight.
+  local function start(by, weights, capacity_of_b, capacity_of_c, running, is_nested)
     local children = {}
     for i, weight in ipairs(weights) do
       children[i] = { id = "c" .. i, behavior = "cache", weight = weight }
+      if is_nested then children[i] = { id = "c" .. i, supervisor = { children = { children[i] } } } end
     end
 
     cluster.start(B, capacity_of_b)
@@ -69,6 +71,21 @@ for _, kind in ipairs { "start", "start_shared" } do
     local before = pids()
     expect(command("drain", "node-2"), false, "2 children moved off", "4 children left running: no [%a ]*room")
     test.equal({ count_replaced(before), count "running", load_of(B), load_of(C) }, { 2, 6, 20, 10 })
+  end)
+
+  test(kind .. ": a subtree moves only to a node with room for its children", function()
+    start("hash", { 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3 }, 40, 7, 12, true)
+    local before = pids()
+    expect(command("rebalance", "top"), true)
+    test.equal({ count_replaced(before), load_of(B), load_of(C) }, { 2, 30, 6 })
+
+    for _, child in ipairs(S.children "top") do
+      if child.node_id == B then
+        expect(command("move", "top/" .. child.id, "node-3"), false, "no room for the weight 3")
+      end
+    end
+    expect(command("drain", "node-2"), false, "10 children left running: no [%a ]*room")
+    test.equal({ count_replaced(before), load_of(B), load_of(C) }, { 2, 30, 6 })
   end)
 
   test(kind .. ": a move to a full node is refused, and the child keeps its process", function()

@@ -12,6 +12,7 @@
 
 local cluster = require "dozor.cluster"
 local core_request = require "dozor.runtime.request"
+local handover = require "dozor.planned.handover"
 local loads = require "dozor.inspect.loads"
 local paths = require "dozor.runtime.path"
 local restart = require "dozor.commands.restart"
@@ -26,6 +27,7 @@ local LOCAL = util.set_of { "local_first", "local" }
 ---@field id string
 ---@field node string
 ---@field weight? integer
+---@field room_needed? integer see `room_needed`
 ---@field selector dozor.Selector its own, or else its supervisor's
 
 --- Returns the name of the selector that makes the final choice, or nil for `{ node }` and a function value.
@@ -82,28 +84,46 @@ local function named_node(sup, child, up)
   end
 end
 
+local function has_any_load()
+  for _, node in ipairs(cluster.nodes()) do
+    if node.load > 0 then return true end
+  end
+  return false
+end
+
+--- Returns the child's weight plus the weights below it on its node, and notes that sum in the child.
+---@param plan table see `node_with_room`
+---@param child { id: string, node: string, weight: integer?, room_needed: integer? }
+---@return integer
+function M.room_needed(plan, sup, child)
+  if plan.has_any_load == nil then plan.has_any_load = has_any_load() end
+  local below = plan.has_any_load and handover.weight_below(sup.pid, child.id, child.node) or 0
+  child.room_needed = (child.weight or 0) + below
+  return child.room_needed
+end
+
 --- Returns the nodes in `up` that have room for the child, and the child's own node if it is among them.
 ---@param plan { loads: table<string, dozor.inspect.Load>? } remembers the room that the planned moves leave
 local function with_room(plan, child, up)
-  if (child.weight or 0) == 0 then return up end
+  if child.room_needed == 0 then return up end
   plan.loads = plan.loads or loads.read()
 
   local fitting = {}
   for _, id in ipairs(up) do
     local node = plan.loads[id]
-    if id == child.node or node and node.room >= child.weight then table.insert(fitting, id) end
+    if id == child.node or node and node.room >= child.room_needed then table.insert(fitting, id) end
   end
   return fitting
 end
 
 --- The room that a child leaves is not counted, because the moves may be made in another order.
 local function take_room(plan, child, node)
-  if (child.weight or 0) > 0 then plan.loads[node].room = plan.loads[node].room - child.weight end
+  if child.room_needed > 0 then plan.loads[node].room = plan.loads[node].room - child.room_needed end
 end
 
 --- Chooses the node to which a drain moves a child with a weight, or returns nil if none has room for it.
 ---@param plan table empty before the first call, and the same for all children of the supervisor
----@param child { id: string, node: string, weight: integer }
+---@param child { id: string, node: string, room_needed: integer }
 ---@return string?
 function M.node_with_room(plan, sup, child)
   local node = named_node(sup, child, with_room(plan, child, M.accepting_nodes()))
@@ -165,6 +185,7 @@ function M.plan(sup, children)
   end
 
   for _, child in ipairs(children) do
+    M.room_needed(plan, sup, child)
     local name = name_of(child.selector)
     local knows_loads = name == "least_loaded" and (child.weight or 0) > 0
     if SPREADING[name] and not knows_loads then

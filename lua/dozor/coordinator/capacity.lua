@@ -37,6 +37,21 @@ function M.requested_weight(registration, request)
   return M.weight_of(registration, request.id, requests.with_of(request))
 end
 
+--- Whether a child's spec, which may be invalid, has the field `weight` at any depth.
+---@param child any
+---@return boolean
+function M.has_weights(child)
+  if type(child) ~= "table" then return false end
+  if child.weight then return true end
+
+  local nested = child.supervisor
+  if type(nested) ~= "table" then return false end
+  for _, inner in ipairs(type(nested.children) == "table" and nested.children or {}) do
+    if M.has_weights(inner) then return true end
+  end
+  return M.has_weights(nested.child_template)
+end
+
 --- Replaces `counted` in the node's load with `weight`, or returns why that does not fit.
 ---@return dozor.Error?
 local function recount(counted, weight)
@@ -53,9 +68,10 @@ end
 --- room.
 ---@param key string
 ---@param weight integer
+---@param is_blind? boolean the claim fails if the unit is still on its old node, so the reservation must stay
 ---@return dozor.Error?
-function M.take(key, weight)
-  local reservation = reservations[key]
+function M.take(key, weight, is_blind)
+  local reservation = not is_blind and reservations[key]
   local refusal = recount(reservation and reservation.weight or 0, weight)
   if reservation and not refusal then reservations[key] = nil end
   return refusal

@@ -260,7 +260,8 @@ immediate.forget_registration = registrations.forget
 ---@return { cause: dozor.Error? }
 function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
 
-immediate.cancel_reservations = capacity.cancel
+-- Tasks begin in order. As an immediate operation, this could overtake the "refusal" that reserves the room.
+waiting.cancel_reservations = capacity.cancel
 waiting.place_listed = directory.place_listed
 waiting.start = directory.start_for_peer
 waiting.change = units.change
@@ -380,8 +381,8 @@ waiting.stop = registrations.stop_everywhere
 --- Refuses a child's spec with a weight while an older node shares the supervisor. After a failover, that
 --- node would be responsible for some of these children. It would reject their specs, and so leave them down.
 local function check_weight_is_known(asked)
-  if not (asked.with and asked.with.weight) then return end
-  local older = peers.nodes_with(asked.name, function(_, theirs) return not theirs.knows_weights end)[1]
+  if not capacity.has_weights(asked.with) then return end
+  local older = peers.nodes_with(asked.name, function(peer) return not peer.knows_weights end)[1]
   if older then units.fail(asked, "invalid_spec", "cannot have a weight until you upgrade " .. older) end
 end
 

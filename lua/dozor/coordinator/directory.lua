@@ -101,9 +101,10 @@ end
 
 --- Returns the nodes that can start the unit.
 local function candidates(request, excluded, includes_stopping)
-  local has_weight = capacity.requested_weight(me.registrations[request.name], request) > 0
+  local has_weight = (request.weight or 0) > 0
+    or capacity.requested_weight(me.registrations[request.name], request) > 0
   return peers.nodes_with(request.name, function(profile, registration)
-    if has_weight and not registration.knows_weights then return false end
+    if has_weight and not profile.knows_weights then return false end
     if not profile.is_ready or profile.is_closed or profile.is_draining then return false end
     if profile.is_stopping and not includes_stopping then return false end
     if request.to and request.to ~= profile.node then return false end

@@ -103,27 +103,42 @@ local SAME_NODE = { code = "no_available_node", message = "it has failed to move
 
 -- ----------------------------------------------------------------------------------------------- one unit --
 
+--- Several moves of a unit may overlap, such as a drain and a dry run. They share one reservation on each
+--- node, so only the last of them cancels it.
+local open_moves = {} ---@type table<string, integer> by the unit's key
+local has_reservations = {} ---@type table<string, true> by the unit's key
+
 --- Returns true if the peer would start the unit, or false and the cause.
 local function accepts(peer, request)
+  if request.weight then has_reservations[units.key(request.name, request.id)] = true end
   local reply = peer and peers.call(peer, "refusal", request)
   if not reply then return false end
   return reply.cause == nil, reply.cause
 end
 
---- Tells the other nodes that the moves of these units are over, so that they keep no room for them.
+local function knows_weights(peer) return peer.knows_weights end
+
+--- Calls `move(...)`, and then tells the other nodes to keep no room for the units, even after an error.
 ---@param list dozor.coordinator.Unit[]
-local function cancel_reservations(list)
+local function with_reservations(list, move, ...)
+  for _, unit in ipairs(list) do
+    open_moves[unit.key] = (open_moves[unit.key] or 0) + 1
+  end
+  local ok, result = pcall(move, ...)
+
   local keys = {}
   for _, unit in ipairs(list) do
-    if unit.weight then table.insert(keys, unit.key) end
+    local key = unit.key
+    open_moves[key] = open_moves[key] > 1 and open_moves[key] - 1 or nil
+    if has_reservations[key] and not open_moves[key] then
+      has_reservations[key] = nil
+      table.insert(keys, key)
+    end
   end
-  if keys[1] then peers.broadcast("cancel_reservations", { from = core.node(), keys = keys }) end
-end
+  if keys[1] then
+    peers.broadcast("cancel_reservations", { from = core.node(), keys = keys }, knows_weights)
+  end
 
---- Calls `move(...)`, and then cancels the unit's reservations, even if the move has raised.
-local function with_reservations(unit, move, ...)
-  local ok, result = pcall(move, ...)
-  cancel_reservations { unit }
   if not ok then error(result, 0) end
   return result
 end
@@ -323,6 +338,16 @@ local function transfer(unit, request, node)
   return directory.locate_until("start", requests.for_any_node(request), directory.ROUND_MS)
 end
 
+--- Returns the room that the unit needs on its next node, together with the children below it, or nil.
+local function weight_with_children(unit)
+  local may_have_children = not unit.has_activation and core.load() > 0
+  if not may_have_children then return unit.weight end
+
+  local registration = unit.registration
+  local below = handover.weight_below(registration.supervisor, unit.id or registration.name, core.node())
+  return below > 0 and below + (unit.weight or 0) or unit.weight
+end
+
 --- Returns the request that starts the unit on its next node.
 ---@param to? string the only node that may start it
 ---@return dozor.coordinator.Request
@@ -381,7 +406,9 @@ local function move_unit(unit, options)
   if missed_saves.first(options.saves) then return { kind = "no_node", cause = missed_saves.CAUSE } end
   if not units.begin_operation(unit, "move") then return end
 
+  -- A unit that must stop goes to a node with room for itself, even if its children will be pending there.
   local request = request_for(unit, options.cause)
+  if not options.must_stop then request.weight = weight_with_children(unit) end
   local excluded = util.merge({ [core.node()] = options.leaves }, options.excluded or {})
 
   -- If the shutdown is short of time, the unit will be released instead of transferred, so no node has to
@@ -468,6 +495,7 @@ local function restart(unit, request)
 
   if not units.begin_operation(unit, "restart") then return outcome_if_unit_changed() end
   local move_request = request_for(unit, "restart_child", request.to, request.purpose)
+  move_request.weight = weight_with_children(unit)
   local node, cause = choose_destination(unit, move_request, {})
   if end_operation_if_exited(unit) then return outcome_if_unit_changed() end
 
@@ -493,7 +521,7 @@ end
 ---@return dozor.coordinator.Outcome
 function M.restart(request)
   local unit = units.find(request)
-  return with_reservations(unit, restart, unit, request)
+  return with_reservations({ unit }, restart, unit, request)
 end
 
 directory.at_holder.restart = M.restart
@@ -522,15 +550,13 @@ end
 function M.displace(unit)
   local deadline = core.now() + core.shutdown_timeout_ms
   local options = { cause = "update", deadline = deadline, leaves = true, must_stop = true }
-  return with_reservations(unit, move_unit, unit, options)
+  return with_reservations({ unit }, move_unit, unit, options)
 end
 
 -- --------------------------------------------------------------------------------------------- many units --
 
---- Moves the units, and returns the moves, sorted by path.
 ---@param options dozor.coordinator.MoveOptions
----@return dozor.coordinator.Move[]
-local function move_units(list, options)
+local function move_each(list, options)
   local moves, left, all_done = {}, #list, {}
 
   local function run(unit, done)
@@ -555,11 +581,15 @@ local function move_units(list, options)
     tasks.wait(done, options.slot_ms or SLOT_MS)
   end, UNITS_AT_ONCE)
   if left > 0 then tasks.wait(all_done) end
-  cancel_reservations(list)
 
   table.sort(moves, function(a, b) return a.path < b.path end)
   return moves
 end
+
+--- Moves the units, and returns the moves, sorted by path.
+---@param options dozor.coordinator.MoveOptions
+---@return dozor.coordinator.Move[]
+local function move_units(list, options) return with_reservations(list, move_each, list, options) end
 
 --- Moves every unit that can run elsewhere off this node. The other units keep running.
 ---@return dozor.coordinator.Move[]

@@ -24,7 +24,6 @@ local VERIFY_MS = 1000
 ---@field children table<string, dozor.coordinator.ChildInfo>
 ---@field order string[] the ids of the listed children, in start order; not sent to peers
 ---@field is_announced? boolean
----@field knows_weights? true nil for an older node
 ---@field updated_at? number when an update last gave it a spec, in milliseconds since 1970
 ---@field removed? table<string, true> the ids that updates have removed; not sent to peers
 ---@field template? dozor.coordinator.ChildInfo
@@ -77,6 +76,7 @@ local VERIFY_MS = 1000
 ---@field timeline? integer the PostgreSQL timeline at the node's last renewal
 ---@field lease? integer
 ---@field is_ready? boolean the node's lease is valid
+---@field knows_weights? true nil for an older node
 ---@field has_store_outage? boolean the node's connection for records does not work
 ---@field scan_outage? { cause: string, since: number } the node's scans keep failing; see scan_outage.lua
 ---@field is_draining? boolean the node accepts no new children, until `dozor undrain`
@@ -88,6 +88,7 @@ local VERIFY_MS = 1000
 --- This node's profile. Call `announce` after changing it.
 ---@type dozor.coordinator.Profile
 M.me = { serial = 0, registrations = {} } ---@diagnostic disable-line: missing-fields (set by `announce`)
+M.me.knows_weights = true
 
 --- The other coordinators, by node id.
 ---@type table<string, dozor.coordinator.Profile>
@@ -140,9 +141,10 @@ function M.list_on_store()
 end
 
 --- Sends an operation to all other coordinators, and does not wait.
-function M.broadcast(operation, argument)
+---@param accepts? fun(peer: dozor.coordinator.Profile): any selects the peers; by default all
+function M.broadcast(operation, argument, accepts)
   for _, peer in ipairs(M.list()) do
-    pcall(process.cast, peer.pid, { operation, argument })
+    if not accepts or accepts(peer) then pcall(process.cast, peer.pid, { operation, argument }) end
   end
 end
 

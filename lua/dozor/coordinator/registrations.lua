@@ -28,6 +28,7 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 local START_MS = 10000
+local FIRST_SCAN_MS = 2000 -- see `await_scan`
 local NEXT_START_MS = 2000
 local me = peers.me
 
@@ -225,8 +226,18 @@ function M.on_down(ref)
   units.on_supervisor_down(registration)
 end
 
---- Requests the start of a unit until the unit runs or has failed once, and returns the error of that
---- failure. Later attempts are left to scan.lua, which finds the unit by its record's desired state.
+--- Keeps a unit in `scan.unstarted`, and so reported as pending, until a scan has tried to start it.
+local function await_scan(key, registration)
+  local deadline = core.now() + FIRST_SCAN_MS
+  while core.now() < deadline and me.registrations[registration.name] == registration do
+    if not scan.unstarted[key] then return end -- an update has removed it
+    tasks.wait(peers.changed, deadline - core.now())
+  end
+end
+
+--- Requests the start of a unit until the unit runs, has found no room, or has failed once, and returns the
+--- error of that failure. Later attempts are left to scan.lua, which finds the unit by its record's desired
+--- state.
 ---@param registration dozor.coordinator.Registration
 ---@param id string|false
 ---@param revives? true|"undo" see dozor.coordinator.Asked
@@ -245,6 +256,10 @@ function M.await_first_start(registration, id, revives, on_pause)
     scan.unstarted[key] = { cause = outcome.cause }
     if outcome.retry_in_ms then
       on_pause(outcome.cause)
+      if outcome.full_nodes and units.leave_to_scan(request, outcome.full_nodes) then
+        await_scan(key, registration)
+        break
+      end
       tasks.wait(peers.changed, outcome.retry_in_ms)
     end
   end

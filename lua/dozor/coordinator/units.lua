@@ -39,6 +39,7 @@ local process_claims = require "dozor.coordinator.process_claims"
 local requests = require "dozor.coordinator.requests"
 local shared_specs = require "dozor.routing.shared_specs"
 local tasks = require "dozor.runtime.tasks"
+local util = require "dozor.runtime.util"
 
 local table_new = require "table.new"
 
@@ -496,9 +497,13 @@ function M.refusal_of_move(request)
   local may_evict = refusal and refusal.code == "overloaded" and request.cause ~= "rebalance"
   if refusal and not may_evict then return refusal end
 
-  local key = M.key(request.name, request.id)
-  local lack_of_room = request.weight and capacity.reserve(key, request.weight, assert(request.from_node))
-  if lack_of_room then return lack_of_room end
+  if request.weight then
+    -- If the old node was lost after it had sent this request, nothing would cancel the reservation.
+    local from = assert(request.from_node)
+    if not peers.others[from] then return new_refusal("no_available_node", "has lost %s", from) end
+    local lack_of_room = capacity.reserve(M.key(request.name, request.id), request.weight, from)
+    if lack_of_room then return lack_of_room end
+  end
   if refusal and not eviction.make_room(request.name) then return refusal end
 end
 
@@ -917,7 +922,7 @@ end
 ---@return dozor.coordinator.Outcome
 local function start_new(key, request)
   local weight = capacity.requested_weight(me.registrations[request.name], request)
-  local refusal = capacity.take(key, weight)
+  local refusal = capacity.take(key, weight, request.progress.token == "blind")
   if refusal then return { kind = "declined", cause = refusal } end
 
   eviction.note_start(request.name)
@@ -1053,6 +1058,32 @@ function M.change(request)
   if not ok and claims.has_lease(unit) then error(result, 0) end
   if ok and result then return { kind = "done" } end
   return { kind = "retry_now" }
+end
+
+--- Marks a listed unit that has found no room as always on, so that the scan retries it. Returns false if the
+--- unit has no mark yet. A temporary unit never gets one.
+---@param request dozor.coordinator.Request
+---@param full_nodes string[] the nodes that had no room for the unit
+---@return boolean
+function M.leave_to_scan(request, full_nodes)
+  local key, registration = M.key(request.name, request.id), me.registrations[request.name]
+  local child = registration and registration.children[request.id]
+  if not child or child.is_temporary then return false end
+
+  -- Starts are sent to the holder of a record, so only a node that the selector has chosen may claim it.
+  if (store.try("look_up", key) or {}).desired_state == "always" then return true end
+  local can_claim = me.registrations[request.name] == registration and me.is_ready and not claims.get(key)
+  if not (can_claim and util.contains(full_nodes, core.node())) then return false end
+
+  local unit = add(key, request, "change")
+  local ok, is_marked = pcall(function()
+    local record = acquire(unit)
+    if not record then return false end
+    if shared_specs.is_removed(record.args) then revive(unit, request, record) end
+    return unit.desired_state ~= nil or set_desired_state(unit, "always", unit.args)
+  end)
+  claims.release(unit)
+  return ok and is_marked
 end
 
 --- Restarts the unit on this node, during an operation, and returns the new pid. If the restart fails, the

@@ -60,6 +60,7 @@ local MAX_NAMED = 20 -- the most paths that one line of a report lists
 ---@field handover dozor.planned.Handover
 ---@field members dozor.planned.Member[]
 ---@field size integer the number of processes, including supervisors
+---@field nested_weights? table<string, integer> by node id: the weights of the children of nested supervisors
 ---@field group dozor.Pid[] the processes that stop together, whose calls a ready member still handles; see
 ---   core/proc/handover.h
 ---@field began number
@@ -94,10 +95,15 @@ local function add_children(tree, nested, parent, ids)
   local final_ids = ids and type(handover.is_final) == "table" and handover.is_final or {}
   for _, running in ipairs(reply.children) do
     if running then
-      local id, pid, is_supervisor, shutdown_ms = unpack(running, 1, 4)
+      local id, pid, is_supervisor, shutdown_ms, weight = unpack(running, 1, 5)
       local child = { pid = pid, limit_ms = math.min(parent.limit_ms, shutdown_ms) }
       child.is_final = parent.is_final or final_ids[id]
       if ids and #tree.group < MAX_GROUP then table.insert(tree.group, pid) end
+
+      if weight and not ids then
+        tree.nested_weights = tree.nested_weights or {}
+        util.add_counts(tree.nested_weights, { [core.node_of(pid)] = weight })
+      end
 
       tree.size = tree.size + 1
       if is_supervisor then
@@ -147,6 +153,17 @@ function M.walk(handover)
   add_members_to_group(tree)
   tree.began = core.now()
   return tree
+end
+
+--- Returns the sum of the weights below a child that are on `node`. They move with the child, so its next
+--- node needs room for them too. Waits for the supervisors' replies.
+---@param sup dozor.Pid
+---@param id string
+---@param node string
+---@return integer
+function M.weight_below(sup, id, node)
+  local weights = M.walk({ supervisor = sup, ids = { id } }).nested_weights
+  return weights and weights[node] or 0
 end
 
 -- ------------------------------------------------------------------------------------------------- rounds --

@@ -13,16 +13,16 @@ local ABOVE = "%s will carry %s of %s, because a new weight moves no child"
 --- Counts the change of a running child, or of a template, on the nodes that run its children.
 ---@param nodes table<string, dozor.inspect.Load>
 ---@param change dozor.planned.Change
-local function count_running(nodes, change)
-  local leaves = change.action == "stop" or change.moves
+---@param leaves? boolean the child gives up its room
+local function count_running(nodes, change, leaves)
   local added = (leaves and 0 or change.weight) - change.old_weight
   for id, count in pairs(change.by_node or { [change.node or ""] = 1 }) do
     if nodes[id] then nodes[id].room = nodes[id].room - added * count end
   end
 end
 
---- Counts a child on the allowed node with the most room. Returns why the child will be pending if it does
---- not fit.
+--- Counts a child on its current node if it fits there, and otherwise on the allowed node with the most room.
+--- Returns why the child will be pending if it does not fit.
 ---@param nodes dozor.inspect.Load[]
 ---@param change dozor.planned.Change
 ---@return string?
@@ -30,7 +30,9 @@ local function place(nodes, change)
   local best
   for _, node in ipairs(nodes) do
     local is_allowed = node.status == "up" and expected_nodes.allows(change.selector, node)
-    if is_allowed and (not best or node.room > best.room) then best = node end
+    local stays = node.id == change.node and not change.moves and node.room >= change.weight
+    if stays or is_allowed and (not best or node.room > best.room) then best = node end
+    if stays then break end
   end
 
   if not best then return nil end -- that is not a matter of room
@@ -44,21 +46,23 @@ end
 ---@return string[]
 function M.predict(steps)
   local weighted = {}
+  local gives_up_room = {} -- only a unit keeps its room during a restart
   for _, step in ipairs(steps) do
     for _, change in ipairs(step.changes) do
       if change.weight then table.insert(weighted, change) end
+      gives_up_room[change] = change.moves or change.action == "restart" and not step.is_shared
     end
   end
   if not weighted[1] then return {} end
 
   local by_id = loads.read()
   for _, change in ipairs(weighted) do
-    count_running(by_id, change)
+    count_running(by_id, change, change.action == "stop" or gives_up_room[change])
   end
 
   -- Each node of a shared supervisor reports the same start.
   local function path_if_placed(change)
-    return (change.action == "start" or change.moves)
+    return (change.action == "start" or gives_up_room[change])
       and change.weight > 0
       and not change.pending
       and change.path

@@ -298,7 +298,6 @@ function M.start_shared(given, spec_name, configured)
   registration.supervisor = supervisor
   registration.has_shared_store = store.shared()
   registration.since = core.wall_ms()
-  registration.knows_weights = true
   registration.start_deadline = start_deadline
   local limit = start_deadline and expected_nodes.placement_deadline(start_deadline) or waits_until
   registration.waits_until = limit or math.huge

@@ -40,6 +40,8 @@ local function await_count(name, status, count, limit_ms)
   await(function() return #ids_with(name, status) == count end, limit_ms)
 end
 
+local function exact_load(node) return queries.query_one("load", nil, node).load end
+
 --- Returns the node's load after its next heartbeat.
 local function load_of(node)
   dozor.sleep(1500)
@@ -219,10 +221,68 @@ test("room that is reserved for a move is freed when the old node is lost", func
 
   -- The request comes from the old node, because any other would repeat it after the loss.
   dozor.cast(coordinator.pid(old), { "unit", { "restart", { name = "shared", id = "x", to = new } } })
-  await(function() return queries.query_one("load", nil, new).load == 5 end)
+  await(function() return exact_load(new) == 5 end)
   test.equal(S.child("shared", "x").node_id, old)
   test.crash_node(old)
-  await(function() return queries.query_one("load", nil, new).load == 0 end, 1000)
+  await(function() return exact_load(new) == 0 end, 1000)
+end)
+
+test("a dry run does not end the reservation of a move that is under way", function()
+  local old = start_node(10)
+  S.start_shared { name = "shared", children = {} }
+  local spec = { id = "x", behavior = "slow_to_move", weight = 5, node_selector = { where = { is_extra = true } } }
+  spec.node_selector.by = "least_loaded"
+  S.start_child("shared", spec)
+  local new = start_node(50)
+  dozor.sleep(1500)
+
+  dozor.cast(coordinator.pid(old), { "rebalance", { name = "shared" } })
+  await(function() return exact_load(new) == 5 end)
+  dozor.call(coordinator.pid(old), { "rebalance", { name = "shared", dry_run = true } })
+  dozor.sleep(100)
+  test.equal({ S.child("shared", "x").node_id, exact_load(new) }, { old, 5 })
+  await(function() return exact_load(old) == 0 end)
+  test.equal(load_of(new), 5)
+end)
+
+test("a listed shared child without room is not offered to the nodes again until there is some", function()
+  start_node(10)
+  S.start_shared { name = "shared", children = children(4, 5) }
+  await_count("shared", "running", 2)
+  dozor.sleep(70000)
+
+  local pending = ids_with("shared", "pending")
+  test.equal(#pending, 2)
+  local failure = coordinator.call("describe_unit", { name = "shared", id = pending[1] }).failure
+  assert(not failure or failure.retry_in_ms, "start_shared still retries the child, instead of the scan")
+
+  S.terminate_child("shared", ids_with("shared", "running")[1])
+  await_count("shared", "running", 2, 3000)
+end)
+
+test("restart_child does not stop an ordinary child that could not start again above the capacity", function()
+  local function spec(weight) return { name = "plain", children = { child("x", weight) } } end
+  start_node(10)
+  S.start(spec(2))
+  S.update("plain", spec(12))
+  dozor.sleep(1500)
+
+  local pid = S.child("plain", "x").pid
+  test.raises("no_available_node", S.restart_child, "plain", "x")
+  test.equal(S.child("plain", "x").pid, pid)
+end)
+
+test("the statistics follow the pending children through an update, a start and a removal", function()
+  local function spec(weight) return { name = "plain", children = { child("a", 11), child("b", weight) } } end
+  start_node(10)
+  S.start(spec(12))
+  test.equal(S.stats("plain").without_room, { count = 2, weight = 23 })
+  S.update("plain", spec(20))
+  test.equal(S.stats("plain").without_room, { count = 2, weight = 31 })
+  S.update("plain", spec(10))
+  test.equal(S.stats("plain").without_room, { count = 1, weight = 11 })
+  S.terminate_child("plain", "a")
+  test.equal(S.stats("plain").without_room, nil)
 end)
 
 test("a full node finds a child that hashes to it, but runs on a draining node", function()

@@ -12,6 +12,9 @@ local S, random = dozor.supervisor, math.random
 local TOLERANT = { max_restarts = 1000, within_ms = 1000 }
 local SELECTORS = { "hash", "least_loaded", "round_robin" }
 local FEEDS = 8
+local KEPT_FEEDS = 2 -- see `leave_reservations`
+local RECOVERY_MS = 10000
+local LOOKS = 5 -- a pending child may start during one look at the load, but a leak stays
 
 local M = {}
 
@@ -44,6 +47,8 @@ end
 
 local function kill(name, id) dozor.kill(S.child(name, id).pid) end
 
+local function dry_run() coordinator.call("rebalance", { name = "feeds", dry_run = true }) end
+
 local ACTIONS = {
   add, add, add,
   function() S.forget_child("feeds", "f" .. random(FEEDS)) end,
@@ -51,8 +56,21 @@ local ACTIONS = {
   function() S.restart_child(own_name(dozor.node()), "f" .. random(2), any_node()) end,
   function() kill("feeds", "f" .. random(FEEDS)) end,
   function() kill(own_name(dozor.node()), "f" .. random(2)) end,
-  function() coordinator.call("rebalance", { name = "feeds", dry_run = true }) end,
+  dry_run,
 }
+
+--- A reservation that leaks in the storm rarely lasts, because the child's start or a node's restart ends it. So
+--- make room after the storm, and have it reserved for moves that never happen. The child "restless" wants to move.
+local function leave_reservations()
+  dozor.sleep(RECOVERY_MS)
+  for number = KEPT_FEEDS + 1, FEEDS do
+    pcall(S.forget_child, "feeds", "f" .. number)
+  end
+  for _ = 1, 3 do
+    dozor.sleep(1000)
+    pcall(dry_run)
+  end
+end
 
 --- Any action may fail, for lack of room or because of a fault.
 local function act()
@@ -60,11 +78,14 @@ local function act()
     pcall(ACTIONS[random(#ACTIONS)])
     dozor.sleep(random(500))
   end
+  leave_reservations()
 end
 
 function M.start()
   local selector = mix.choose("feeds", SELECTORS)
-  S.start_shared { name = "feeds", children = { feed("listed", 4) }, node_selector = selector, restart_intensity = TOLERANT }
+  local children = { feed("listed", 4), feed("restless", 1), feed("huge", 21) } -- the last one fits nowhere
+  children[2].node_selector = "round_robin"
+  S.start_shared { name = "feeds", children = children, node_selector = selector, restart_intensity = TOLERANT }
   dozor.spawn(keep_own_supervisor)
   dozor.spawn(act)
 end
@@ -81,11 +102,16 @@ end
 
 --- Checks that the node's load is exactly that of its running children, after the cluster has settled.
 function M.check_node()
-  local sum = weight_here "feeds"
-  for _, node in ipairs(dozor.cluster.nodes()) do
-    sum = sum + weight_here(own_name(node.id))
+  local sum
+  for _ = 1, LOOKS do
+    sum = weight_here "feeds"
+    for _, node in ipairs(dozor.cluster.nodes()) do
+      sum = sum + weight_here(own_name(node.id))
+    end
+    if core.load() == sum then return end
+    dozor.sleep(500)
   end
-  if core.load() ~= sum then verdict.fail("room is leaked", "the load is %d, but %d runs", core.load(), sum) end
+  verdict.fail("room is leaked", "the load is %d, but %d runs", core.load(), sum)
 end
 
 return M

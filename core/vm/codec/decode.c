@@ -466,11 +466,19 @@ bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
     return true;
 }
 
+/* The turn may go on for long, and other workers would count the claim on top of the decoded value. */
+static inline void end_claim(struct vm *vm)
+{
+    if (vm->memory.claimed)
+        vm->memory.release_claim(&vm->memory);
+}
+
 void decode_value(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
 {
     struct decoder d = {.L = L, .vm = vm_state(L), .r = {data, data + len}, .flags = flags};
     lj_gc_check(L);
     stack_push(L, len ? value(&d, 0) : TVALUE_NIL);
+    end_claim(d.vm);
 }
 
 void decode_message(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
@@ -494,6 +502,7 @@ void decode_broadcast(lua_State *L, struct vm *vm, const uint8_t *data, size_t l
     struct decoder d = {.L = L, .vm = vm, .r = {data, data + len}, .broadcast_id = id};
     lj_gc_check(L);
     stack_push(L, value(&d, 0));
+    end_claim(vm);
 }
 
 int decode_args(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
@@ -513,5 +522,6 @@ int decode_args(lua_State *L, const uint8_t *data, size_t len, unsigned flags)
         luaL_checkstack(L, 4, "arguments"); /* a step of the collector may have shrunk the stack again */
         stack_push(L, value(&d, 0));
     }
+    end_claim(d.vm);
     return (int)count;
 }

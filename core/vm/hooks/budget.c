@@ -225,6 +225,7 @@ void budget_wake_others(const struct memory *h)
 void budget_follow_node(struct memory *h, struct worker *w)
 {
     h->worker = w;
+    h->release_claim = budget_release_claim;
     h->soft = 0;
     budget_update(h);
     h->alarm = h->used + h->step;

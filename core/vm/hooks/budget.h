@@ -24,7 +24,7 @@ bool budget_may_hold_garbage(const struct memory *h);
 void budget_wake_others(const struct memory *h);
 
 /* Decoding cannot be interrupted, so a state announces the size of a large value first, and the other states
- * count it as used. The claim shrinks as the heap grows. Also updates the limits. */
+ * count it as used. The claim shrinks as the heap grows, and ends with the decoding. Also updates the limits. */
 void budget_claim(struct memory *h, size_t bytes);
 /* Ends the claim. Call it outside of any decoding. */
 void budget_release_claim(struct memory *h);

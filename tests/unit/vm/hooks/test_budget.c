@@ -88,6 +88,22 @@ static void a_claim_counts_for_other_workers_until_it_is_used_or_released(void *
     assert_int_equal(soft_limit(&second, 0, 100), limit);
 }
 
+static void a_claim_ends_with_the_decoding_although_the_turn_goes_on(void **)
+{
+    static const uint8_t list[] = {0x91, 0x01};
+    struct vm *vm = first.worker->thread.vm;
+    size_t limit = soft_limit(&second, 0, 100);
+    budget_follow_node(&vm->memory, first.worker);
+
+    budget_claim(&vm->memory, GB(100));
+    decode_message(vm->L, vm, list, sizeof list);
+    assert_int_equal(soft_limit(&second, 0, 100), limit);
+
+    budget_claim(&vm->memory, GB(100));
+    lua_pop(vm->L, 1 + decode_args(vm->L, list, sizeof list, 0));
+    assert_int_equal(soft_limit(&second, 0, 100), limit);
+}
+
 static void the_claim_of_a_replaced_worker_ends(void **)
 {
     static struct worker replacement;
@@ -134,6 +150,7 @@ int main(void)
         BUDGET_TEST(a_small_heap_takes_no_measures_on_a_well_filled_node),
         BUDGET_TEST(freed_memory_that_stays_resident_can_be_used_again),
         BUDGET_TEST(a_claim_counts_for_other_workers_until_it_is_used_or_released),
+        BUDGET_TEST(a_claim_ends_with_the_decoding_although_the_turn_goes_on),
         BUDGET_TEST(the_claim_of_a_replaced_worker_ends),
         BUDGET_TEST(a_large_block_waits_if_it_does_not_fit_beside_another),
     };

@@ -225,14 +225,14 @@ bool headroom_is_tight(struct headroom *h, uint64_t total)
     return headroom_is_short(node) && node.used + total > headroom_scale(node);
 }
 
-bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total)
+bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total, uint64_t coming)
 {
-    if (is_small(h, total))
+    if (is_small(h, total + coming))
         return false;
 
     struct headroom_reading node = headroom_read(h);
     /* If other clients hold as much, more will come. There must be room to produce such a buffer, and to keep it. */
-    uint64_t used = node.used + smaller((LARGE_COPIES + 1) * bytes, minus(total, bytes));
+    uint64_t used = node.used + coming + smaller((LARGE_COPIES + 1) * bytes, minus(total, bytes));
     if (used <= node.limit - node.limit / REFUSING_PART || used + total <= headroom_scale(node))
         return false;
 

@@ -52,8 +52,8 @@ bool headroom_was_short(struct headroom *h);
  * While `total` is small, this function and the next read nothing. */
 bool headroom_is_tight(struct headroom *h, uint64_t total);
 /* True if the node cannot spare `bytes` for one client of a server whose buffers, with those, have `total`.
- * Counts a refusal. */
-bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total);
+ * `coming` is what the server's clients can add before it next runs. Counts a refusal. */
+bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total, uint64_t coming);
 
 /* Records that a client, a message or durable work was refused, delayed or ended for lack of the node's memory. */
 void headroom_count_refusal(struct headroom *h);

@@ -44,6 +44,9 @@
 #define SHORT_READ_BYTES 4096u
 /* The kernel's buffer for its output then has twice this size, which is enough for a usual response. */
 #define SMALL_SOCKET_BYTES 16384
+/* Linux's default for a socket's input. A client that is sending fills it whenever its worker is late, and no step
+ * of the node can prevent that. So a server counts it as used already. */
+#define RECEIVE_WINDOW_BYTES (128u << 10)
 
 /* --- large blocks --- */
 

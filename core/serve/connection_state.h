@@ -98,6 +98,9 @@ struct connection {
     bool reading;
     bool is_paused;        /* see must_pause */
     bool saves_memory;     /* serve_must_save_memory was true when input was last parsed */
+    bool was_read_from;    /* its socket has been read at least once */
+    bool is_receiving;     /* its client is in the middle of a long message or pipeline */
+    bool was_refused;      /* see refuse_input (input.c) */
     bool has_small_socket; /* see limit_socket (output.c) */
     bool handler_has_started;
     bool received_eof;  /* the client has closed its side */

@@ -143,7 +143,26 @@ void input_parse_buffered(struct connection *c)
     }
 }
 
-uint64_t input_set_share(struct connection *c, size_t bytes)
+/* Sets a flag of a connection, and keeps the server's count of those flags up to date. */
+static void set_counted(bool *flag, _Atomic uint32_t *count, bool value)
+{
+    if (value == *flag)
+        return;
+
+    *flag = value;
+    /* relaxed: the count publishes no other data. */
+    atomic_fetch_add_explicit(count, value ? 1 : UINT32_MAX, memory_order_relaxed);
+}
+
+/* Returns the number of bytes that wait in the kernel. */
+static size_t count_arrived(const struct connection *c)
+{
+    int fd, count;
+    bool is_known = uv_fileno((const uv_handle_t *)&c->tcp, &fd) == 0 && ioctl(fd, FIONREAD, &count) == 0;
+    return is_known ? (size_t)count : 0;
+}
+
+static uint64_t set_share(struct connection *c, size_t bytes)
 {
     uint64_t change = (uint64_t)bytes - c->input;
     c->input = bytes;
@@ -151,11 +170,19 @@ uint64_t input_set_share(struct connection *c, size_t bytes)
     return atomic_fetch_add_explicit(&c->options->input, change, memory_order_relaxed) + change;
 }
 
+void input_release(struct connection *c)
+{
+    set_share(c, 0);
+    set_counted(&c->is_receiving, &c->options->receivers, false);
+    set_counted(&c->was_read_from, &c->options->read_from, false);
+}
+
 /* Replies to the incomplete message with an error, and accepts no more requests. */
 static void refuse_input(struct connection *c, const char *why)
 {
     struct parsed parsed = {.flags = PARSED_LAST, .err = ERR_OVERLOADED, .why = "the server is overloaded"};
     connection_log_limit(c, TOPIC_INPUT_TOTAL, why);
+    c->was_refused = true;
     if (!has_upload(c)) /* an upload's handler gets the error, and responds */
         pipeline_call(c, NULL, &parsed);
     enter_phase(c, PHASE_REPLYING);
@@ -170,12 +197,18 @@ void input_count(struct connection *c)
 
     bool grows = c->phase == PHASE_OPEN && bytes > c->buffered;
     c->buffered = bytes;
-    uint64_t all = input_set_share(c, bytes + unanswered);
+    uint64_t all = set_share(c, bytes + unanswered);
+
+    /* Input that is left in the socket takes the container's memory too. A refused client keeps sending, and so
+     * counts as receiving until its connection is closed. */
+    size_t waiting = bytes + (bytes > 0 && holds_back(c) ? count_arrived(c) : 0);
+    if (!c->was_refused)
+        set_counted(&c->is_receiving, &c->options->receivers, waiting > SHORT_READ_BYTES);
 
     if (grows && bytes > SMALL_INPUT && all + bytes > c->options->max_input_total_bytes)
         refuse_input(
             c, "the incomplete and unanswered messages of all connections exceed max_input_total_bytes");
-    else if (grows && bytes > SHORT_READ_BYTES && serve_lacks_memory(c->options, headroom_of(c), bytes))
+    else if (grows && c->is_receiving && serve_lacks_memory(c->options, headroom_of(c), waiting))
         refuse_input(c, "the node is short of memory for incomplete messages");
 
     /* A connection that accepts no more requests has no use for its buffered input. */
@@ -183,7 +216,7 @@ void input_count(struct connection *c)
         return;
     buf_fini(&c->in);
     stream_drop_input(&c->stream);
-    input_set_share(c, unanswered);
+    set_share(c, unanswered);
 }
 
 static void on_input(struct connection *c, const uint8_t *data, size_t len)
@@ -255,13 +288,13 @@ static void on_tls_input(struct connection *c, const uint8_t *data, size_t len)
 
 void input_read_arrived(struct connection *c)
 {
-    int fd, count = 0;
+    int fd;
+    size_t count = is_handshaking(c) ? 0 : count_arrived(c);
     struct buf records = {0}, *to = c->tls ? &records : &c->in;
-    if (is_handshaking(c) || uv_fileno((uv_handle_t *)&c->tcp, &fd) || ioctl(fd, FIONREAD, &count) ||
-        count <= 0 || buf_reserve(to, (size_t)count))
+    if (count == 0 || uv_fileno((uv_handle_t *)&c->tcp, &fd) || buf_reserve(to, count))
         return;
 
-    ssize_t n = recv(fd, to->data + to->len, (size_t)count, MSG_DONTWAIT);
+    ssize_t n = recv(fd, to->data + to->len, count, MSG_DONTWAIT);
     if (n > 0 && !has_partial_message(c))
         c->active_ns = read_clock(c);
     to->len += n > 0 ? (size_t)n : 0;
@@ -296,7 +329,8 @@ static void get_buffer(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
         out->base = buf_reserve(&c->in, 1) ? NULL : (char *)c->in.data + c->in.len;
         len = c->in.cap - c->in.len < len ? c->in.cap - c->in.len : len;
     } else {
-        len = serve_must_save_memory(c->options, headroom_of(c)) ? SHORT_READ_BYTES : len;
+        bool keeps_input = c->phase == PHASE_OPEN;
+        len = keeps_input && serve_must_save_memory(c->options, headroom_of(c)) ? SHORT_READ_BYTES : len;
         out->base = must_wait ? NULL : mem_alloc(len);
     }
     out->len = out->base ? len : 0;
@@ -320,6 +354,7 @@ void input_on_client_message(struct connection *c, const struct msg *m)
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 {
     struct connection *c = stream->data;
+    set_counted(&c->was_read_from, &c->options->read_from, true);
     if (n > 0 && c->phase != PHASE_OPEN)
         c->may_send_more = true;
 

@@ -9,8 +9,8 @@
 
 /* Resumes parsing the buffered input, after more bytes have arrived or a pending request has finished. */
 void input_parse_buffered(struct connection *c);
-/* Sets this connection's share of the server's buffered input. Returns the sum for all connections. */
-uint64_t input_set_share(struct connection *c, size_t bytes);
+/* Removes a closing connection from its server's sums of input. */
+void input_release(struct connection *c);
 /* Accounts for this connection's buffered input and unanswered requests. As with output, a connection may
  * buffer at most as much as remains free of the total, so the largest messages are refused first. A few small
  * requests are not counted, so that they do not contend for the shared sum. */

@@ -5,6 +5,7 @@
 #include "base/ascii.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/sizes.h"
 #include "term/read.h"
 
 static const char *const framings[FRAMING_COUNT] = {"lines", "json", "length", "raw", "http"};
@@ -151,24 +152,29 @@ static uint64_t buffered_bytes(const struct serve_options *o, struct headroom *n
            atomic_load_explicit(&o->chunks.memory, memory_order_relaxed);
 }
 
-static uint64_t connection_bytes(const struct serve_options *o)
+static uint64_t connection_count(const struct serve_options *o)
 {
-    return (uint64_t)atomic_load_explicit(&o->refs, memory_order_relaxed) * CONNECTION_BYTES;
+    return atomic_load_explicit(&o->refs, memory_order_relaxed);
 }
 
-/* The buffers do not count, or a few stalled clients would lock out all others. The host's own listeners go on,
- * so that an overloaded node can be observed. */
+/* Of the buffers, only the input that new connections may have brought along counts, or a few stalled clients would
+ * lock out all others. The host's own listeners go on, so that an overloaded node can be observed. */
 bool serve_must_not_accept(const struct serve_options *o, struct headroom *node)
 {
-    return !o->internal && headroom_is_tight(node, connection_bytes(o));
+    uint64_t count = connection_count(o);
+    uint64_t new_count = minus(count, atomic_load_explicit(&o->read_from, memory_order_relaxed));
+    uint64_t socket_bytes = atomic_load_explicit(&node->socket_bytes, memory_order_relaxed);
+    uint64_t unread = smaller(socket_bytes, new_count * RECEIVE_WINDOW_BYTES);
+    return !o->internal && headroom_is_tight(node, count * CONNECTION_BYTES + unread);
 }
 
 bool serve_must_save_memory(const struct serve_options *o, struct headroom *node)
 {
-    return headroom_is_tight(node, connection_bytes(o) + buffered_bytes(o, node));
+    return headroom_is_tight(node, connection_count(o) * CONNECTION_BYTES + buffered_bytes(o, node));
 }
 
 bool serve_lacks_memory(const struct serve_options *o, struct headroom *node, uint64_t bytes)
 {
-    return headroom_refuses(node, bytes, buffered_bytes(o, node));
+    uint64_t receivers = atomic_load_explicit(&o->receivers, memory_order_relaxed);
+    return headroom_refuses(node, bytes, buffered_bytes(o, node), receivers * RECEIVE_WINDOW_BYTES);
 }

@@ -48,6 +48,8 @@ struct serve_options {
     _Atomic uint32_t refs;                  /* one for the listener, and one for each connection */
     _Atomic uint64_t unsent;                /* memory of all send queues, excluding `chunks` */
     _Atomic uint64_t input;                 /* bytes of incomplete and unanswered messages */
+    _Atomic uint32_t read_from;             /* connections for which `was_read_from` is true */
+    _Atomic uint32_t receivers;             /* connections for which `is_receiving` is true */
     _Atomic uint32_t logged_s[TOPIC_COUNT]; /* time of the last log line (monotonic); 0: never */
     char address[PEER_TEXT];                /* the listening address */
     struct metric *requests;                /* NULL: requests are not timed */

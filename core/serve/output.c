@@ -66,11 +66,15 @@ static void limit_socket(struct connection *c, size_t len)
 {
     if (len >= READ_BYTES && headroom_of(c)->is_open) /* no worker reads it unless a heap grows */
         (void)headroom_read(headroom_of(c));
-    if (c->has_small_socket || !serve_must_save_memory(c->options, headroom_of(c)))
-        return;
 
-    c->has_small_socket = true;
-    set_socket_option(c, SO_SNDBUF, &(int){SMALL_SOCKET_BYTES}, sizeof(int));
+    if (!c->has_small_socket && serve_must_save_memory(c->options, headroom_of(c))) {
+        c->has_small_socket = true;
+        set_socket_option(c, SO_SNDBUF, &(int){SMALL_SOCKET_BYTES}, sizeof(int));
+    } else if (c->has_small_socket && !headroom_was_short(headroom_of(c))) {
+        /* The kernel then adapts the size again. Before Linux 5.14, the buffer stays small. */
+        c->has_small_socket = false;
+        set_socket_option(c, SO_BUF_LOCK, &(int){0}, sizeof(int));
+    }
 }
 
 /* Writes as much as the socket accepts without waiting, and returns the number of bytes. */

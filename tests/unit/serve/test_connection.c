@@ -192,6 +192,84 @@ static void stop_leaves_the_reply_of_a_silent_client_to_the_kernel(void **state)
     slow_scene_fini(&s);
 }
 
+/* --- a node that is short of memory --- */
+
+/* Connects to a server on a node of 4 MiB, which is short of memory above 3136 KiB, and full at 3584 KiB. */
+static int connect_to_small_node(struct world *world, uint64_t used_kb, uint64_t socket_kb)
+{
+    struct test_options options = usual_options;
+    struct headroom *node = &world->sched.headroom;
+    options.port = reserved_port();
+    options.max_message_bytes = 10000;
+    server_world_init(world, 1);
+    node->outdated_ns = UINT64_MAX;
+    node->limit = 4 << 20;
+    node->used = used_kb << 10;
+    node->socket_bytes = socket_kb << 10;
+
+    assert_int_equal(sched_start(&world->sched), 0);
+    server_start(world, &options);
+    return server_connect((int)options.port);
+}
+
+static void a_long_message_is_refused_if_its_receive_window_does_not_fit(void **)
+{
+    struct world world = {};
+    char text[5000];
+    memset(text, 'x', sizeof text);
+    int fd = connect_to_small_node(&world, 3500, 0);
+    assert_true(server_echoes(fd, "short\n", 6));
+
+    assert_int_equal(send(fd, text, sizeof text, 0), sizeof text);
+    assert_int_equal(server_receive(fd, text, sizeof text, 0), 0);
+    close(fd);
+    world_stop(&world);
+}
+
+static void a_pipeline_that_waits_in_the_kernel_is_refused(void **)
+{
+    struct world world = {};
+    char text[10000];
+    for (size_t i = 0; i < sizeof text; i++)
+        text[i] = i % 10 == 9 ? '\n' : 'x';
+    int fd = connect_to_small_node(&world, 3000, 0);
+    assert_true(server_echoes(fd, "short\n", 6));
+
+    world.sched.headroom.used = 3500 << 10;
+    world.sched.headroom.socket_bytes = 1 << 20;
+    assert_int_equal(send(fd, text, sizeof text, 0), sizeof text);
+    assert_in_range(server_receive(fd, text, sizeof text, MSG_WAITALL), 10, SHORT_READ_BYTES);
+    close(fd);
+    world_stop(&world);
+}
+
+/* Returns 1 if the size of the server's buffer for this client is fixed, else 0, or -1 if the kernel cannot tell. */
+static int is_buffer_fixed(int client)
+{
+    struct sockaddr_in own, peer;
+    assert_int_equal(getsockname(client, (struct sockaddr *)&own, &(socklen_t){sizeof own}), 0);
+
+    int fd = 0, locks;
+    while (getpeername(fd, (struct sockaddr *)&peer, &(socklen_t){sizeof peer}) ||
+           memcmp(&peer, &own, sizeof own))
+        assert_true(++fd < 1024);
+    return getsockopt(fd, SOL_SOCKET, SO_BUF_LOCK, &locks, &(socklen_t){sizeof locks}) ? -1 : locks != 0;
+}
+
+static void a_socket_has_a_small_buffer_only_during_the_shortage(void **)
+{
+    struct world world = {};
+    int fd = connect_to_small_node(&world, 3200, 1024);
+    assert_true(server_echoes(fd, "short\n", 6));
+    assert_int_not_equal(is_buffer_fixed(fd), 0);
+
+    world.sched.headroom.used = 0;
+    assert_true(server_echoes(fd, "short\n", 6));
+    assert_int_not_equal(is_buffer_fixed(fd), 1);
+    close(fd);
+    world_stop(&world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -201,6 +279,9 @@ int main(void)
         cmocka_unit_test(stop_waits_for_a_client_that_reads_and_sends_heartbeats),
         cmocka_unit_test(stop_does_not_wait_for_a_client_that_only_sends),
         cmocka_unit_test(stop_leaves_the_reply_of_a_silent_client_to_the_kernel),
+        cmocka_unit_test(a_long_message_is_refused_if_its_receive_window_does_not_fit),
+        cmocka_unit_test(a_pipeline_that_waits_in_the_kernel_is_refused),
+        cmocka_unit_test(a_socket_has_a_small_buffer_only_during_the_shortage),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

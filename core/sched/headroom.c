@@ -216,12 +216,13 @@ static bool is_small(struct headroom *h, uint64_t total)
     return !h->is_open || total < atomic_load_explicit(&h->limit, memory_order_relaxed) / BUFFERS_PART;
 }
 
-bool headroom_is_tight(struct headroom *h, uint64_t total)
+bool headroom_is_tight(struct headroom *h, uint64_t total, uint64_t coming)
 {
-    if (is_small(h, total))
+    if (is_small(h, total + coming))
         return false;
 
     struct headroom_reading node = headroom_read(h);
+    node.used += coming;
     return headroom_is_short(node) && node.used + total > headroom_scale(node);
 }
 

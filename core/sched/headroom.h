@@ -49,10 +49,11 @@ bool headroom_is_short(struct headroom_reading node);
 bool headroom_was_short(struct headroom *h);
 
 /* True if the node is short of memory, and a server whose connections take `total` bytes could not double them.
- * While `total` is small, this function and the next read nothing. */
-bool headroom_is_tight(struct headroom *h, uint64_t total);
+ * `coming` counts as used: it is what the clients can add before the server next runs. While both are small, this
+ * function and the next read nothing. */
+bool headroom_is_tight(struct headroom *h, uint64_t total, uint64_t coming);
 /* True if the node cannot spare `bytes` for one client of a server whose buffers, with those, have `total`.
- * `coming` is what the server's clients can add before it next runs. Counts a refusal. */
+ * Counts a refusal. */
 bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total, uint64_t coming);
 
 /* Records that a client, a message or durable work was refused, delayed or ended for lack of the node's memory. */

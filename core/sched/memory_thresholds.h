@@ -47,6 +47,8 @@
 /* Linux's default for a socket's input. A client that is sending fills it whenever its worker is late, and no step
  * of the node can prevent that. So a server counts it as used already. */
 #define RECEIVE_WINDOW_BYTES (128u << 10)
+/* Thousands of clients do not all fill theirs at once, so a node that is half empty refuses none of them. */
+#define RECEIVE_WINDOWS_PART 3u
 
 /* --- large blocks --- */
 

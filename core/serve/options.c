@@ -152,6 +152,14 @@ static uint64_t buffered_bytes(const struct serve_options *o, struct headroom *n
            atomic_load_explicit(&o->chunks.memory, memory_order_relaxed);
 }
 
+/* What the clients can add to the kernel's buffers before their workers next read. */
+static uint64_t coming_bytes(const struct serve_options *o, struct headroom *node)
+{
+    uint64_t receivers = atomic_load_explicit(&o->receivers, memory_order_relaxed);
+    uint64_t limit = atomic_load_explicit(&node->limit, memory_order_relaxed);
+    return smaller(receivers * RECEIVE_WINDOW_BYTES, limit / RECEIVE_WINDOWS_PART);
+}
+
 static uint64_t connection_count(const struct serve_options *o)
 {
     return atomic_load_explicit(&o->refs, memory_order_relaxed);
@@ -165,16 +173,16 @@ bool serve_must_not_accept(const struct serve_options *o, struct headroom *node)
     uint64_t new_count = minus(count, atomic_load_explicit(&o->read_from, memory_order_relaxed));
     uint64_t socket_bytes = atomic_load_explicit(&node->socket_bytes, memory_order_relaxed);
     uint64_t unread = smaller(socket_bytes, new_count * RECEIVE_WINDOW_BYTES);
-    return !o->internal && headroom_is_tight(node, count * CONNECTION_BYTES + unread);
+    return !o->internal && headroom_is_tight(node, count * CONNECTION_BYTES + unread, 0);
 }
 
 bool serve_must_save_memory(const struct serve_options *o, struct headroom *node)
 {
-    return headroom_is_tight(node, connection_count(o) * CONNECTION_BYTES + buffered_bytes(o, node));
+    uint64_t total = connection_count(o) * CONNECTION_BYTES + buffered_bytes(o, node);
+    return headroom_is_tight(node, total, coming_bytes(o, node));
 }
 
 bool serve_lacks_memory(const struct serve_options *o, struct headroom *node, uint64_t bytes)
 {
-    uint64_t receivers = atomic_load_explicit(&o->receivers, memory_order_relaxed);
-    return headroom_refuses(node, bytes, buffered_bytes(o, node), receivers * RECEIVE_WINDOW_BYTES);
+    return headroom_refuses(node, bytes, buffered_bytes(o, node), coming_bytes(o, node));
 }

@@ -27,13 +27,28 @@ contained() {
 }
 
 get() { curl -sf -m $((30 * time_scale)) "127.0.0.1:$1"; }
-is_up() { [ "$(get 8080/)" = up ]; }
+is_alive() { ! has_exited "$node" || fail "the node has been killed"; }
+is_up() { is_alive && [ "$(get 8080/)" = up ]; }
+
+# Appends each new peak of what the kernel cannot drop from the real group to $work/peaks, in bytes.
+watch_group() {
+  local key value used peak=0
+  while :; do
+    used=0
+    while read -r key value; do
+      [[ $key =~ ^(anon|shmem|sock|kernel)$ ]] && used=$((used + value))
+    done <<<"$(<"$CGROUP/memory.stat")"
+    ((used <= peak)) || echo $((peak = used)) >>"$work/peaks"
+    sleep 0.05
+  done
+}
 
 start_node() {
   rm -f "$GATE"
   start node contained "$dozor" run --workers "${WORKERS:-2}" --store "$(mktemp -dp "$work")" --store-flush false \
     --metrics 127.0.0.1:9464 node.lua
   node=$started
+  [ -z "${CGROUP:-}" ] || start watcher watch_group
   wait_until is_up || fail "the node does not start"
 }
 
@@ -42,14 +57,16 @@ expect_survival() {
   wait_until is_up || fail "the node does not recover"
   local peak_kb
   peak_kb=$(awk '/^VmHWM/ { kb += $2 } /^RssFile/ { kb -= $2 } END { print kb }' "/proc/$node/status")
+  [ -z "${CGROUP:-}" ] || peak_kb=$(($(tail -n 1 "$work/peaks") >> 10))
   echo "  the peak was $((peak_kb * 100 / (LIMIT_MB << 10))) %"
   [ -n "${CGROUP:-}" ] || ((peak_kb < LIMIT_MB << 10)) || fail "the kernel would have killed the node"
 }
 
-has_refused() { get 9464/metrics | grep -E '^dozor_memory_refusals_total\S* [1-9]' >/dev/null; }
+has_refused() { is_alive && get 9464/metrics | grep -E '^dozor_memory_refusals_total\S* [1-9]' >/dev/null; }
 
 # True once the peak has been the same in ten calls.
 has_stopped_growing() {
+  is_alive
   peaks+=("$(grep VmHWM "/proc/$node/status")")
   ((${#peaks[@]} >= 10)) && [ "${peaks[-1]}" = "${peaks[-10]}" ]
 }

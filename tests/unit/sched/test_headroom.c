@@ -137,21 +137,21 @@ static void a_server_acts_only_if_its_buffers_could_fill_the_node(void **state)
 {
     const struct tree *t = *state;
     struct headroom h = {};
-    assert_false(headroom_is_tight(&h, GB(900)) || headroom_refuses(&h, GB(1), GB(900), 0)); /* not open */
+    assert_false(headroom_is_tight(&h, GB(900), 0) || headroom_refuses(&h, GB(1), GB(900), 0)); /* not open */
 
     put(t, "groups", "0::/\n");
     put_gb(t, "memory.max", "", 1000);
     set_use(t, &h, 840);
     headroom_open_sized(&h, t->groups, t->root, MACHINE, 0);
-    assert_false(headroom_is_tight(&h, GB(800)));
+    assert_false(headroom_is_tight(&h, GB(800), 0));
 
     set_use(t, &h, 860);
-    assert_true(headroom_is_tight(&h, GB(120)));
-    assert_false(headroom_is_tight(&h, GB(100)));
+    assert_true(headroom_is_tight(&h, GB(120), 0));
+    assert_false(headroom_is_tight(&h, GB(100), 0));
     assert_false(headroom_refuses(&h, GB(1), GB(800), 0));
 
     set_use(t, &h, 960);
-    assert_false(headroom_is_tight(&h, GB(30)) || headroom_refuses(&h, GB(1), GB(30), 0));
+    assert_false(headroom_is_tight(&h, GB(30), 0) || headroom_refuses(&h, GB(1), GB(30), 0));
     assert_false(headroom_has_refused(&h));
     assert_true(headroom_refuses(&h, GB(1), GB(40), 0));
     assert_int_equal(h.refusals, 1);
@@ -160,6 +160,7 @@ static void a_server_acts_only_if_its_buffers_could_fill_the_node(void **state)
     assert_false(headroom_refuses(&h, GB(250), GB(250), 0)); /* one large download */
     assert_true(headroom_refuses(&h, GB(50), GB(250), 0));
 
+    assert_true(headroom_is_tight(&h, GB(100), GB(200)));
     assert_false(headroom_refuses(&h, GB(1), GB(10), GB(200)));
     assert_true(headroom_refuses(&h, GB(1), GB(10), GB(270)));
     headroom_close(&h);

@@ -76,10 +76,22 @@ static void only_its_connections_stop_a_server_from_accepting(void **)
     assert_false(serve_must_not_accept(&o, &node));
 }
 
+static void a_half_empty_node_lets_any_number_of_clients_send(void **)
+{
+    struct headroom node = {
+        .is_open = true, .limit = 1000 << 20, .used = 500 << 20, .outdated_ns = UINT64_MAX};
+    struct serve_options o = {.refs = 10000, .receivers = 10000, .input = 150 << 20};
+    assert_false(serve_must_save_memory(&o, &node) || serve_lacks_memory(&o, &node, 10000));
+
+    node.used = 600 << 20;
+    assert_true(serve_must_save_memory(&o, &node) && serve_lacks_memory(&o, &node, 10000));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_its_connections_stop_a_server_from_accepting),
+        cmocka_unit_test(a_half_empty_node_lets_any_number_of_clients_send),
         cmocka_unit_test(options_are_read_and_shared),
         cmocka_unit_test(missing_or_out_of_range_options_are_rejected),
         cmocka_unit_test(truncated_arguments_are_parsed_safely),

@@ -4,6 +4,9 @@ local dozor = require "dozor"
 
 local M = {}
 
+-- Without the scale, thousands of waiting handlers would take all the time of an emulated machine.
+local POLL_MS = 300 * (os.getenv "DOZOR_TEST_TIME_SCALE" or 1)
+
 function M.init() return { history = {} } end
 
 local cache = {}
@@ -16,7 +19,7 @@ local function churn()
 end
 
 local function wait_for_gate(request)
-  repeat dozor.sleep(300) until dozor.uv.fs_access(os.getenv "GATE", "r")
+  repeat dozor.sleep(POLL_MS) until dozor.uv.fs_access(os.getenv "GATE", "r")
   return { count = #request.json }
 end
 

@@ -44,8 +44,9 @@ struct announced {
     size_t expected; /* by the turns that are ahead of this state's */
 };
 
-/* A lost worker is replaced in the scheduler's list, which ends whatever it has announced. */
-static struct announced announced_by_others(const struct memory *h)
+/* Each turn counts as expecting at most `most` bytes. A lost worker is replaced in the scheduler's list, which ends
+ * whatever it has announced. */
+static struct announced announced_by_others(const struct memory *h, size_t most)
 {
     struct sched *s = h->worker->sched;
     struct announcement *own = &h->worker->announcement;
@@ -65,7 +66,7 @@ static struct announced announced_by_others(const struct memory *h)
         size_t expected = atomic_load_explicit(&other->expected_bytes, memory_order_seq_cst);
         bool is_ahead = atomic_load_explicit(&other->ticket, memory_order_seq_cst) < ticket;
         if (is_ahead && now_ns < atomic_load_explicit(&other->until_ns, memory_order_seq_cst))
-            sum.expected += expected;
+            sum.expected += smaller(expected, most);
     }
     return sum;
 }
@@ -90,14 +91,13 @@ void budget_release_claim(struct memory *h)
 
 static bool has_room(const struct memory *h, size_t bytes)
 {
-    struct announced others = announced_by_others(h);
+    /* The guess about a larger turn must not delay a block that each of these turns could take at once. */
+    struct announced others = announced_by_others(h, bytes);
     if (others.expected == 0) /* waiting would free nothing */
         return true;
 
-    /* The guess about another turn must not delay a block that every worker could take at once. */
-    struct sched *s = h->worker->sched;
-    size_t expected = smaller(others.expected + bytes, bytes * s->options.workers);
-    struct headroom_reading node = headroom_read(&s->headroom);
+    size_t expected = others.expected + bytes;
+    struct headroom_reading node = headroom_read(&h->worker->sched->headroom);
     return node.used + others.claimed + expected <= headroom_scale(node) - node.limit / RESERVE_PART;
 }
 
@@ -173,7 +173,7 @@ void budget_update(struct memory *h)
     struct sched *s = h->worker->sched;
     struct headroom_reading node = headroom_read(&s->headroom);
     set_claim(h, smaller(h->claimed, minus(h->claim_end, h->used)));
-    node.used += announced_by_others(h).claimed;
+    node.used += announced_by_others(h, 0).claimed;
 
     h->scale = headroom_scale(node);
     size_t free_bytes = minus(h->scale, node.used), share = larger(h->scale / s->options.workers, h->used);

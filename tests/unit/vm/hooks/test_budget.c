@@ -130,8 +130,10 @@ static void a_large_block_waits_if_it_does_not_fit_beside_another(void **)
     assert_int_equal(first.worker->announcement.expected_bytes, GB(600));
     assert_int_equal(soft_limit(&second, 0, 100), SCALE - GB(100)); /* a guess lowers no limit */
 
+    machine->sched.options.workers = 16; /* those without a large block do not matter */
     budget_await_room(&second, GB(100));
-    assert_true(machine->now_ns - began_ns < TURN_NS); /* both workers could take that much */
+    machine->sched.options.workers = MACHINE_WORKERS;
+    assert_true(machine->now_ns - began_ns < TURN_NS); /* both turns could take that much */
 
     budget_end_turn(&second);
     budget_await_room(&second, GB(200));

@@ -46,7 +46,7 @@ watch_group() {
 start_node() {
   rm -f "$GATE"
   start node contained "$dozor" run --workers "${WORKERS:-2}" --store "$(mktemp -dp "$work")" --store-flush false \
-    --metrics 127.0.0.1:9464 node.lua
+    --max-turn-ms 0 --metrics 127.0.0.1:9464 node.lua
   node=$started
   [ -z "${CGROUP:-}" ] || start watcher watch_group
   wait_until is_up || fail "the node does not start"

@@ -101,6 +101,8 @@ static uint64_t measure_live_heap(struct vm *vm)
         if (!is_urgent && vm->thread->now_ns < h->measure_ns)
             return h->measure_ns;
 
+        /* A turn that runs during this collection may drop objects that have been marked, and so needs another. */
+        h->collected_turns = worker_of_thread(vm->thread)->turns;
         h->measured_bytes = h->used;
         /* A cycle that has already begun may have marked objects that are garbage by now. */
         h->cycles_left = G(vm->L)->gc.state == GCSpause ? 1 : 2;

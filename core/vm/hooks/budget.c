@@ -198,7 +198,6 @@ void budget_update_after_collection(struct memory *h, size_t before)
         h->scale /
             RESERVE_PART) /* this visits every thread's free blocks, which a small heap cannot afford */
         mem_give_back();
-    h->collected_turns = h->worker->turns;
     headroom_forget(&h->worker->sched->headroom);
     budget_update(h);
 }

@@ -17,7 +17,7 @@ void budget_follow_node(struct memory *h, struct worker *w);
 void budget_update(struct memory *h);
 /* Like budget_update, but after a collection of a heap of `before` bytes. First returns free memory to the system. */
 void budget_update_after_collection(struct memory *h, size_t before);
-/* True if the node is short of memory, and this state has run since its last such collection. An idle state must
+/* True if the node is short of memory, and this state has run since its last idle collection began. An idle state must
  * then collect, because its turns may have ended long after it last grew. The limits must follow the node. */
 bool budget_may_hold_garbage(const struct memory *h);
 /* If the node is short of memory, makes the sleeping workers ask budget_may_hold_garbage. */

@@ -178,10 +178,10 @@ void input_release(struct connection *c)
 }
 
 /* Replies to the incomplete message with an error, and accepts no more requests. */
-static void refuse_input(struct connection *c, const char *why)
+static void refuse_input(struct connection *c, enum serve_topic topic, const char *why)
 {
     struct parsed parsed = {.flags = PARSED_LAST, .err = ERR_OVERLOADED, .why = "the server is overloaded"};
-    connection_log_limit(c, TOPIC_INPUT_TOTAL, why);
+    connection_log_limit(c, topic, why);
     c->was_refused = true;
     if (!has_upload(c)) /* an upload's handler gets the error, and responds */
         pipeline_call(c, NULL, &parsed);
@@ -207,9 +207,10 @@ void input_count(struct connection *c)
 
     if (grows && bytes > SMALL_INPUT && all + bytes > c->options->max_input_total_bytes)
         refuse_input(
-            c, "the incomplete and unanswered messages of all connections exceed max_input_total_bytes");
+            c, TOPIC_INPUT_TOTAL,
+            "the incomplete and unanswered messages of all connections exceed max_input_total_bytes");
     else if (grows && c->is_receiving && serve_lacks_memory(c->options, headroom_of(c), waiting))
-        refuse_input(c, "the node is short of memory for incomplete messages");
+        refuse_input(c, TOPIC_MEMORY, "the node is short of memory for incomplete messages");
 
     /* A connection that accepts no more requests has no use for its buffered input. */
     if (c->phase == PHASE_OPEN)

@@ -36,6 +36,7 @@ enum serve_topic {
     TOPIC_INPUT_TOTAL,
     TOPIC_UNSENT,
     TOPIC_UNSENT_TOTAL,
+    TOPIC_MEMORY,
     TOPIC_TLS,
     TOPIC_HANDSHAKES,
     TOPIC_RESPONSE, /* this and the following topics are mistakes in the behaviour, and are logged once */

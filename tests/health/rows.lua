@@ -1215,7 +1215,7 @@ row "memory_short" {
 
 row "memory_short: the node refuses load" {
   severity = "degraded",
-  shows = { "^a$", "and is refusing load$", "^dozor ps" },
+  shows = { "^a$", "and has just refused load$", "^dozor ps" },
   cause = function(w) hoard(w, true) end,
 }
 

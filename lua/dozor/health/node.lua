@@ -191,7 +191,7 @@ local function check_memory(add, node, memory)
     text.bytes(memory.used_bytes),
     text.bytes(memory.limit_bytes)
   )
-  if memory.has_refused then cause = cause .. ", and is refusing load" end
+  if memory.has_refused then cause = cause .. ", and has just refused load" end
   add("memory_short", node, cause, "dozor ps --by memory", nil, not memory.has_refused)
 end
 

@@ -23,7 +23,7 @@ every_example_passes_the_check_from_another_directory() {
   local files
   # The configs that need a built plug-in are checked by their examples' tests.
   mapfile -t files < <(find "$root/examples" "$root/behaviors" -name '*.lua' ! -path '*/plugin/cluster.lua' ! -path '*/factory/cluster.lua' \
-    ! -path '*/embed/greeter.lua')
+    ! -path '*/fleet/cluster.lua' ! -path '*/embed/greeter.lua')
   run 0 "$dozor" check "${files[@]}"
   expect out "webhooks/behaviors/customer.lua: ok (behaviour)"
 }

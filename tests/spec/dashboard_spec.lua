@@ -709,9 +709,9 @@ describe("the dashboard's workflows", function()
       for id, note in pairs { r1 = "late", r2 = "late", r3 = "late," } do
         dozor.ref("refunds", id):start { needs_approval = true, note = note }
       end
-      for where, count in pairs { ["note=late,"] = 1, ["note='late'"] = 2, ["note=late and"] = 0 } do
+      for where, matches in pairs { ["note=late,"] = 1, ["note='late'"] = 2, ["note=late and"] = 0 } do
         local rows = page.get("entities", { of = "refunds", where = where }).rows
-        equal({ where, #rows, page.post("workflows/cancel", { to = "refunds", where = where, dry_run = 1 }).matched }, { where, count, count })
+        equal({ where, #rows, page.post("workflows/cancel", { to = "refunds", where = where, dry_run = 1 }).matched }, { where, matches, matches })
       end
     end)
   end)

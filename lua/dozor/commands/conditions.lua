@@ -98,8 +98,8 @@ function M.of_search(line)
   return conditions, options
 end
 
---- Returns the conditions in the values of --where. A script may put any text after the operator, so that text
---- never begins another condition. If the search would read it differently, the user gets a warning.
+--- Returns the conditions in the values of --where. A script may put any text after the operator, so that
+--- text never begins another condition. If the search would read it differently, the user gets a warning.
 ---@param client dozor.control.Client
 ---@return dozor.Condition[]
 function M.of_option(client)

@@ -18,9 +18,15 @@ local function loss_text(lost)
   return ("lost at %s (%s)%s"):format(text.clock(lost.at), timeline.loss(lost.reason), replaced)
 end
 
+--- A cluster that uses no weights shows no loads, because its attribute `capacity` may mean something else.
 ---@param found dozor.inspect.NodeInfo
-local function load_text(found)
-  if (found.load or 0) == 0 then return nil end
+local function load_text(found, replies)
+  local is_used = false
+  for _, reply in ipairs(replies) do
+    is_used = is_used or (reply.value.load or 0) > 0
+  end
+  if not (is_used and found.load) then return nil end
+
   local limit = found.capacity and " of " .. text.number(found.capacity) or ""
   return "carries " .. text.number(found.load) .. limit
 end
@@ -47,7 +53,7 @@ local function collect()
     node.version = found.version
     node.lease = found.lease and found.lease.state
     node.load, node.capacity = found.load, found.capacity
-    node.detail = shared_view.lease_problem(found.lease) or load_text(found)
+    node.detail = shared_view.lease_problem(found.lease) or load_text(found, replies)
   end
 
   for _, one in ipairs(silent) do

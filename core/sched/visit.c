@@ -101,22 +101,27 @@ void visit_fini(struct worker *w)
 /* Returns when the nudge expires, or 0. If it returns a time, the sleeper has yet to wake and look for work. */
 static uint64_t nudge_due_ns(const struct worker *w)
 {
-    /* seq_cst: pairs with clear_nudge. */
+    /* seq_cst: pairs with take_nudge. */
     return atomic_load_explicit(&w->lending.nudge_ns, memory_order_seq_cst);
 }
 
-/* Makes the nudge expire in between half of NUDGE_NS and all of it. `now_ns` may be stale. Any thread. */
+static void start_timer(struct worker *w, uint64_t delay_ns)
+{
+    struct itimerspec delay = {.it_value.tv_nsec = (long)delay_ns};
+    int err = timerfd_settime(w->lending.nudge, 0, &delay, nullptr);
+    ASSERT(!err);
+}
+
+/* Makes the nudge expire in about NUDGE_NS. `now_ns` may be stale. Any thread. Setting a timer can take longer than
+ * several requests, so a running timer is left alone, and the sleeper sets it again for the rest of the time. */
 static void restart_nudge(struct worker *w, uint64_t now_ns)
 {
-    if (nudge_due_ns(w) > now_ns + NUDGE_NS / 2) /* saves the system call in all but a few visits */
+    if (nudge_due_ns(w) > now_ns + NUDGE_NS - BRIEF_NS) /* keeps the cache line shared in most visits */
         return;
 
-    /* seq_cst: pairs with nudge_due_ns. The store comes first, so that it cannot follow the clear_nudge of this
-     * very expiry. */
-    atomic_store_explicit(&w->lending.nudge_ns, now_ns + NUDGE_NS, memory_order_seq_cst);
-    int err =
-        timerfd_settime(w->lending.nudge, 0, &(struct itimerspec){.it_value.tv_nsec = NUDGE_NS}, nullptr);
-    ASSERT(!err);
+    /* seq_cst: pairs with nudge_due_ns and with take_nudge. */
+    if (atomic_exchange_explicit(&w->lending.nudge_ns, now_ns + NUDGE_NS, memory_order_seq_cst) == 0)
+        start_timer(w, NUDGE_NS);
 }
 
 /* Makes sure that the sleeper wakes within NUDGE_NS. Any thread. */
@@ -129,11 +134,23 @@ static void set_nudge(struct worker *w, uint64_t now_ns)
         restart_nudge(w, now_ns);
 }
 
-static void clear_nudge(struct worker *w)
+/* Call when the timer has fired. Returns false, and sets the timer again, if the nudge has been postponed. */
+static bool take_nudge(struct worker *w)
 {
-    uint64_t expiries;
+    uint64_t expiries, due_ns = nudge_due_ns(w);
     (void)!read(w->lending.nudge, &expiries, sizeof expiries);
-    atomic_store_explicit(&w->lending.nudge_ns, 0, memory_order_seq_cst); /* pairs with nudge_due_ns */
+
+    do {
+        /* The difference is huge if that time has passed, or if a test has stopped the node's clock. */
+        uint64_t left_ns = due_ns - uv_hrtime();
+        if (left_ns > BRIEF_NS && left_ns <= NUDGE_NS) {
+            start_timer(w, left_ns);
+            return false;
+        }
+        /* seq_cst: pairs with nudge_due_ns. */
+    } while (!atomic_compare_exchange_weak_explicit(&w->lending.nudge_ns, &due_ns, 0, memory_order_seq_cst,
+                                                    memory_order_seq_cst));
+    return true;
 }
 
 /* --- the pace of a worker --- */
@@ -391,12 +408,16 @@ static uint64_t sleep_limit_ns(const struct worker *w)
 static bool await_nudge(struct worker *w, int loop_fd, uint64_t limit_ns)
 {
     struct pollfd fds[] = {{.fd = w->lending.nudge, .events = POLLIN}, {.fd = loop_fd, .events = POLLIN}};
-    struct timespec limit = {(time_t)(limit_ns / NS_PER_S), (long)(limit_ns % NS_PER_S)};
-    if (ppoll(fds, 2, limit_ns == TIME_FOREVER ? nullptr : &limit, nullptr) <= 0 || !fds[0].revents)
-        return false;
-
-    clear_nudge(w);
-    return true;
+    for (uint64_t began_ns = uv_hrtime(), slept_ns = 0; slept_ns < limit_ns;
+         slept_ns = uv_hrtime() - began_ns) {
+        uint64_t left_ns = limit_ns - slept_ns;
+        struct timespec left = {(time_t)(left_ns / NS_PER_S), (long)(left_ns % NS_PER_S)};
+        if (ppoll(fds, 2, limit_ns == TIME_FOREVER ? nullptr : &left, nullptr) <= 0 || !fds[0].revents)
+            return false;
+        if (take_nudge(w))
+            return true;
+    }
+    return false;
 }
 
 /* Returns the worker that should poll the loop of `w` during this sleep, or NULL. */

@@ -56,6 +56,7 @@ include(CheckPIESupported)
 check_pie_supported() # without this call, CMake does not pass -pie to the linker
 add_compile_options(-fstack-protector-strong -fstack-clash-protection -Wformat -Werror=format-security)
 add_link_options(LINKER:-z,relro,-z,now,-z,noexecstack,--build-id=sha1)
+add_compile_options(-fno-plt) # with -z now, the PLT would only add a jump to each call of a library
 # _FORTIFY_SOURCE needs the optimiser, and hides calls from the sanitizers. A level in CFLAGS takes precedence.
 if(CMAKE_BUILD_TYPE MATCHES "Rel" AND NOT DOZOR_SANITIZE AND NOT DOZOR_COVERAGE AND NOT CMAKE_C_FLAGS MATCHES "_FORTIFY_SOURCE")
   add_compile_options(-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2)

@@ -144,9 +144,10 @@ struct transport;
  * `is_by_receiver`, share a bit of `receivers` with it, and are in one of the lanes `follows`. A zeroed struct
  * orders a message by its key alone. */
 struct net_order {
-    uint64_t receivers;  /* a bit for each receiver, chosen by a hash */
-    uint16_t follows;    /* a bit for each lane; see frame_lane */
-    bool is_by_receiver; /* the message's key is derived from its receiver, and not from its sender */
+    uint64_t receivers; /* a bit for each receiver, chosen by a hash */
+    /* These share one word, so that a function returns them in a register without a detour through memory. */
+    uint64_t follows : 16;       /* a bit for each lane; see frame_lane */
+    uint64_t is_by_receiver : 1; /* the message's key is derived from its receiver, and not from its sender */
 };
 
 /* The bytes of one message: `head`, followed by `body`, which may be empty. A sender therefore need not copy a

@@ -31,7 +31,7 @@
  * A batch of 64 remote calls must exceed it, or the two nodes take turns instead of working at the same time. */
 #define BRIEF_NS 30000u
 #define LAG_NS   250000u /* limits a sender's average time from its first message to the end of its round */
-#define TINY_NS  12000u  /* limits the average round of a sender whose other work could run in parallel */
+#define TINY_NS  8000u   /* limits the average round of a sender whose other work could run in parallel */
 #define NUDGE_NS 1000000u
 
 /* Returns 0 or an error of libuv. Call both functions while no thread is running the worker. */

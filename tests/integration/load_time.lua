@@ -30,6 +30,7 @@ local CALLS = {
     allow_origin = {},
     binary = { "x" },
     close = {},
+    decode_form = { "a=1&a=2" },
     event = { { data = "x" } },
     event_stream = {},
     expose = { { accounts = { "get" } } },

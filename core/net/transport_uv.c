@@ -456,13 +456,21 @@ static int error_rank(int status)
     }
 }
 
+/* A listening socket that closes resets the connections in its queue. Connecting then fails with ECONNRESET,
+ * or getpeername with ENOTCONN, although the node's machine has answered. */
+static enum refusal refusal_of_dial(int status)
+{
+    if (status == UV_ECONNRESET || status == UV_ENOTCONN)
+        return REFUSAL_CLOSED;
+    return status == UV_ECONNREFUSED ? REFUSAL_CONNECT : REFUSAL_UNREACHABLE;
+}
+
 static void address_failed(struct uv_conn *c, int status)
 {
     if (error_rank(status) > error_rank(c->why))
         c->why = status;
     if (list_empty(&c->attempts))
-        conn_dial_failed(&c->base, c->why == UV_ECONNREFUSED ? REFUSAL_CONNECT : REFUSAL_UNREACHABLE,
-                         uv_strerror(c->why));
+        conn_dial_failed(&c->base, refusal_of_dial(c->why), uv_strerror(c->why));
 }
 
 /* Transfers the attempt's socket to the connection. Returns 0 or a libuv error. */
@@ -503,7 +511,7 @@ static void on_connect(uv_connect_t *req, int status)
     end_attempts(c);
     status = begin(c, &ends);
     if (status)
-        conn_dial_failed(&c->base, REFUSAL_UNREACHABLE, uv_strerror(status));
+        conn_dial_failed(&c->base, refusal_of_dial(status), uv_strerror(status));
     else
         conn_connected(&c->base, ends.is_loopback);
 }

@@ -131,6 +131,30 @@ static void closed_connection_to_a_slow_node_is_redialled_immediately(void **sta
     net_close(&n);
 }
 
+/* The reset shows that the path works, and only the next dial can show that the node is gone. */
+static void a_redial_that_is_reset_while_it_connects_is_repeated_at_once(void **state)
+{
+    (void)state;
+    struct net n;
+    net_open(&n, NULL);
+    struct side *a = &n.side[0];
+    net_connect(&n);
+    cut(&n, 0, 0);
+    for (unsigned i = 0; i < 50 && !hub_slot(&a->hub, 0)->dialling; i++)
+        (void)step(&n);
+
+    struct conn *redialled = hub_slot(&a->hub, 0)->dialling;
+    assert_non_null(redialled);
+    assert_int_equal(redialled->phase, CONN_DIALLING);
+    conn_dial_failed(redialled, REFUSAL_CLOSED, "connection reset by peer");
+    assert_null(hub_slot(&a->hub, 0)->dialling);
+
+    n.now_ms += 5;
+    hub_tick(&a->hub);
+    assert_non_null(hub_slot(&a->hub, 0)->dialling);
+    net_close(&n);
+}
+
 static void malformed_frames_close_the_connection_and_eventually_the_session(void **state)
 {
     (void)state;
@@ -276,6 +300,7 @@ static void lost_connection_is_redialled_and_its_session_resumes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_redial_that_is_reset_while_it_connects_is_repeated_at_once),
         cmocka_unit_test(malformed_frames_close_the_connection_and_eventually_the_session),
         cmocka_unit_test(messages_of_any_size_arrive_in_their_order),
         cmocka_unit_test(urgent_message_triggers_its_event),

@@ -1,5 +1,6 @@
 #include "nodes.h"
 #include <arpa/inet.h>
+#include <poll.h>
 #include <pthread.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -293,6 +294,31 @@ static void seed_is_redialled_until_it_is_up(void **state)
     run_until(&w, a.ups == 1 && b.ups == 1);
     node_close(&a);
     node_close(&b);
+    world_close(&w);
+}
+
+/* The kernel closes a killed node's sockets one by one, so a dial can get into the queue of its listening socket. */
+static void a_dial_that_a_closing_listener_resets_counts_as_closed(void **state)
+{
+    (void)state;
+    struct world w;
+    struct node a;
+    world_open(&w);
+    node_open(&w, &a, "a", NULL);
+
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t len = sizeof(address);
+    struct pollfd listener = {.fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), .events = POLLIN};
+    assert_int_equal(bind(listener.fd, (struct sockaddr *)&address, len), 0);
+    assert_int_equal(listen(listener.fd, 1), 0);
+    assert_int_equal(getsockname(listener.fd, (struct sockaddr *)&address, &len), 0);
+
+    assert_int_equal(node_dial_at(&a, "b@127.0.0.1:1", "127.0.0.1", ntohs(address.sin_port)), 0);
+    assert_int_equal(poll(&listener, 1, 10000), 1);
+    close(listener.fd);
+    run_until(&w, a.failures > 0);
+    assert_int_equal(a.failure, REFUSAL_CLOSED);
+    node_close(&a);
     world_close(&w);
 }
 
@@ -811,6 +837,7 @@ int main(void)
         cmocka_unit_test(cut_connection_resumes_without_loss_duplication_or_reordering),
         cmocka_unit_test(the_redial_of_a_dead_node_is_refused_and_reported),
         cmocka_unit_test(seed_is_redialled_until_it_is_up),
+        cmocka_unit_test(a_dial_that_a_closing_listener_resets_counts_as_closed),
         cmocka_unit_test(garbage_closes_its_connection_and_changes_nothing_else),
         cmocka_unit_test(a_connection_that_is_reset_at_once_is_not_reported_as_insecure),
         cmocka_unit_test(half_open_connections_time_out_and_are_limited),

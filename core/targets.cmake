@@ -71,7 +71,8 @@ set_target_properties(dozor dozor-lua PROPERTIES SOVERSION 2 VERSION 2.${PROJECT
 
 # Plug-ins and modules find the C API and Lua's in the program itself. Any other export would replace a function of theirs.
 add_executable(dozor-bin ${CMAKE_CURRENT_LIST_DIR}/cli/main.c $<TARGET_OBJECTS:dz_cli> $<TARGET_OBJECTS:dz_sim> ${objects})
-# Loading libcrypto is half of a short command's instructions. It looks up thousands of its own symbols, in the libraries' order.
+# Loading libcrypto takes half of the instructions of a short command. The loader searches the libraries in link order for
+# thousands of libcrypto's own symbols, so libcrypto is linked first.
 set(crypto_first ${OPENSSL_LINK_LIBRARIES})
 list(REVERSE crypto_first)
 target_link_libraries(dozor-bin PRIVATE ${crypto_first})

@@ -100,7 +100,8 @@ void future_end(dz_future *f, uint64_t request, int err, const dz_reader *value)
     if (request == f->request && !f->deleted)
         store_reply(f, err, value);
 
-    /* A waiter that is woken under the lock would only go to sleep again. `open` keeps the struct alive. */
+    /* The broadcast is made without the lock, because a waiter that woke up would block on the lock at once.
+     * Our count in `open` keeps the future alive meanwhile. */
     pthread_mutex_unlock(&f->lock);
     pthread_cond_broadcast(&f->changed);
     pthread_mutex_lock(&f->lock);

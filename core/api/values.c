@@ -101,7 +101,8 @@ static __attribute__((noinline)) bool read_any_number(dz_reader *reader, double 
     return true;
 }
 
-/* A list of numbers is read one call at a time, so the usual ones need no further call. */
+/* A program calls this function for each element of a list of numbers, so it decodes the common unsigned
+ * integers inline. */
 bool dz_reader_number(dz_reader *reader, double *out)
 {
     struct read r = cursor(reader);

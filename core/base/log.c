@@ -160,7 +160,8 @@ static bool needs_quotes(const char *s)
     return false;
 }
 
-/* Writes a key or a value of the text format, in quotes if it could pass for several fields. */
+/* Writes a key or a value of the text format, in quotes if a reader could otherwise mistake it for several
+ * fields. */
 static void put_word(struct line *l, const char *s)
 {
     if (needs_quotes(s))

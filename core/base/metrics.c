@@ -15,10 +15,11 @@
 /* A new entry is added at the head of its list. A release store publishes it to the acquire loads of the readers.
  * Cells and usages are accessed with relaxed ordering, because no other data depends on them. */
 
-/* The end of each copy of a series' cells. It shares their cache line, so an update touches no further line. */
+/* Records who last updated one copy of a series' cells, and when. The struct is stored at the end of that
+ * copy, and shares its cache line, so an update touches no further line. */
 struct usage {
-    _Atomic uint64_t writer; /* the last one, or 0 */
-    _Atomic uint64_t at;     /* metric.created at that update */
+    _Atomic uint64_t writer; /* the writer of the last update, or 0 */
+    _Atomic uint64_t at;     /* the value of metric.created at that update */
 };
 
 #define USAGE_CELLS ((uint32_t)(sizeof(struct usage) / sizeof(double)))
@@ -156,8 +157,9 @@ static inline struct series *find_series(struct metric *m, const char *key, size
 
 /* --- gates --- */
 
-/* Another thread holds a gate for a few nanoseconds, unless it is ending series or has been preempted. A long wait
- * sleeps, because a program's real-time thread does not yield to the ordinary thread that it has preempted. */
+/* Locks the gate of `thread`. Another thread holds a gate for only a few nanoseconds, unless it is removing
+ * series or has been preempted. After YIELDS_MAX tries the loop sleeps, because the caller may be a program's
+ * real-time thread, whose sched_yield does not let a preempted ordinary thread run. */
 static void hold_gate(struct metrics *all, uint32_t thread)
 {
     atomic_bool *is_held = &all->gates[thread % METRIC_GATES].is_held;
@@ -195,20 +197,23 @@ static bool has_ended(const struct metric *m, uint64_t writer)
     return writer != WRITER_OTHER && w->has_ended && w->has_ended(w->ctx, writer & ~WRITER_ENDS_VALUE);
 }
 
-/* A gauge uses only the first copy of its cells. */
+/* True if the series is a gauge whose value was valid only while its writer ran, and that writer has exited.
+ * A gauge uses only the first copy of its cells. */
 static bool has_value_ended(const struct metric *m, const struct series *s)
 {
     uint64_t writer = atomic_load_explicit(&usage_of(s, 0)->writer, memory_order_relaxed);
     return (writer & WRITER_ENDS_VALUE) && has_ended(m, writer);
 }
 
-/* A series that may make room for another. Those with the lowest rank end first. */
+/* A series that may be removed to make room for a new one. The candidates with the lowest rank are removed
+ * first. */
 struct candidate {
     struct series *series;
     uint64_t rank; /* the time of the last update, or 0 for a value that has ended */
 };
 
-/* Returns true, and fills *out, if the series has had writers and the last one of each copy has ended. */
+/* Returns true, and fills *out, if the series has been updated, and the last writer of each copy of its cells
+ * has exited. */
 static bool is_abandoned(const struct metric *m, struct series *s, struct candidate *out)
 {
     uint64_t last_at = 0;
@@ -244,7 +249,8 @@ static void end_series(struct metric *m, struct series *s)
     m->series_count--;
 }
 
-/* Ends abandoned series, up to an eighth of the metric, so that the next new series need no search. */
+/* Removes abandoned series, up to an eighth of `max_series`, so that the next few new series need no
+ * search. */
 static void make_room(struct metric *m)
 {
     /* A metric that clients have flooded with labels must not be searched at every update.
@@ -261,7 +267,8 @@ static void make_room(struct metric *m)
             count += is_abandoned(m, s, &found[count]);
     qsort(found, count, sizeof *found, by_rank);
 
-    /* Updates have continued during the search, so a restarted child may have taken a series over. */
+    /* Updates have continued during the search, so a restarted child may have written to a candidate
+     * meanwhile. Each candidate is therefore checked again while all gates are held. */
     uint32_t most = m->spec.max_series / 8 + 1;
     for_all_gates(m->all, hold_gate);
     for (uint32_t i = 0; i < count && i < most; i++)
@@ -343,7 +350,8 @@ static inline void apply(const struct metric *m, struct series *s, const struct 
     uint64_t last_writer = atomic_load_explicit(&usage->writer, memory_order_relaxed);
     bool adds_to_own_value = u->change == METRIC_ADD && last_writer == (u->writer | WRITER_ENDS_VALUE);
 
-    /* A successor does not add to a value that has ended. */
+    /* If a gauge's value has ended with its writer, the next METRIC_ADD starts from 0 instead of that
+     * value. */
     if (u->change == METRIC_SET || (u->change == METRIC_ADD && !adds_to_own_value && has_value_ended(m, s)))
         atomic_store_explicit(&s->cells[0], u->number, memory_order_relaxed);
     else
@@ -351,7 +359,9 @@ static inline void apply(const struct metric *m, struct series *s, const struct 
     if (u->change >= METRIC_OBSERVE)
         metrics_add(s, copy, 1 + u->change - METRIC_OBSERVE, 1);
 
-    if (!adds_to_own_value) /* that value still ends with its child */
+    /* A child that adds to the value that it has set keeps WRITER_ENDS_VALUE, so the value still ends when
+     * the child exits. */
+    if (!adds_to_own_value)
         atomic_store_explicit(&usage->writer, u->writer, memory_order_relaxed);
     atomic_store_explicit(&usage->at, atomic_load_explicit(&m->created, memory_order_relaxed),
                           memory_order_relaxed);

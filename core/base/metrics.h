@@ -21,7 +21,8 @@ struct log;
 /* A *writer* identifies the code that updates a series: a supervised child by its table_key (proc/table.h), and any
  * other code by WRITER_OTHER. */
 #define WRITER_OTHER UINT64_C(1)
-/* Added to a child that sets a gauge, if the value is true only while that process runs. */
+/* A flag in the writer of a child that sets a gauge. It means that the value is valid only while the child's
+ * process runs. */
 #define WRITER_ENDS_VALUE (UINT64_C(1) << 63)
 
 struct series {
@@ -49,14 +50,18 @@ struct metric {
     struct metric_spec spec;  /* owns the strings */
     uint32_t series_count;    /* protected by all->lock */
     _Atomic uint64_t dropped; /* number of times a new series was refused */
-    _Atomic uint64_t created; /* counts the new series, and serves as the clock for their last use */
-    /* 1 + the number of exits before the last search, if it left no series to end; protected by all->lock */
+    /* The number of series created so far. It also serves as a logical clock for the last use of each
+     * series. */
+    _Atomic uint64_t created;
+    /* If the last search for abandoned series left none to remove, this is 1 + the value of `writers.exits`
+     * before that search. The search is not repeated until another child exits. Protected by all->lock. */
     uint64_t searched_at;
     uint32_t list_count;
     _Atomic(struct series *) lists[]; /* a hash table of the series */
 };
 
-/* Tells the metrics which writers have ended. Without it, none has. */
+/* Lets the metrics find out which writers have exited. While the struct is zeroed, no writer counts as
+ * exited. */
 struct metric_writers {
     bool (*has_ended)(void *ctx, uint64_t child);
     void *ctx;
@@ -68,8 +73,9 @@ struct metrics {
     _Atomic(struct metric *) first;
     uint32_t count; /* protected by `lock` */
     struct metric_writers writers;
-    /* An update holds its thread's gate, and a series is freed only while all gates are held. Each gate has its own
-     * cache line, so updates stay as cheap on many threads as on one. `lock` is taken before any gate. */
+    /* A gate is a spin lock. An update holds its thread's gate, and a series is freed only while all gates
+     * are held. Each gate has its own cache line, so updates stay as cheap on many threads as on one. `lock`
+     * is taken before any gate. */
     struct {
         atomic_bool is_held;
         char padding[63];
@@ -78,10 +84,12 @@ struct metrics {
 
 /* lua/dozor/runtime/metrics.lua repeats these numbers. */
 enum metric_change {
-    METRIC_COUNT,   /* adds to a counter */
-    METRIC_ADD,     /* adds to a gauge */
-    METRIC_SET,     /* sets a gauge */
-    METRIC_OBSERVE, /* plus the index of a bucket: adds to a histogram's sum, and counts in that bucket */
+    METRIC_COUNT, /* adds to a counter */
+    METRIC_ADD,   /* adds to a gauge */
+    METRIC_SET,   /* sets a gauge */
+    /* The caller adds the index of a bucket to this constant. The update adds to a histogram's sum, and
+     * increments that bucket. */
+    METRIC_OBSERVE,
 };
 
 struct metric_update {
@@ -100,9 +108,9 @@ const char *const *metrics_suffixes(const char *type);
  * is named like a sample of the other. */
 struct metric *metrics_define(struct metrics *all, const struct metric_spec *spec);
 
-/* Updates the series with this key, creating it if necessary. A full metric first ends the least recently used of
- * the series whose last writers have ended. If there is still no room, the update is dropped. A metric's first drop
- * is reported to `log`. */
+/* Updates the series with this key, creating it if necessary. If the metric is full, first removes the least
+ * recently used series among those whose last writers have exited. If there is still no room, the update is
+ * dropped. A metric's first drop is reported to `log`. */
 void metrics_update(struct metric *m, const char *key, size_t len, const struct metric_update *update,
                     const struct log *log);
 /* Ends the series with this key, if there is one. */

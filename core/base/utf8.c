@@ -1,4 +1,4 @@
-/* utf8.c - checks a long text 16 bytes at a time, so that its language does not decide the speed.
+/* utf8.c - validates a long text 16 bytes at a time, so that non-ASCII text is checked quickly too.
  *
  * Whether a byte is valid depends only on itself and the three bytes before it (RFC 3629, section 4). Four
  * overlapping loads therefore let each lane of a vector judge one byte, without a branch. */
@@ -8,7 +8,8 @@
 #define BEFORE (UTF8_MAX_BYTES - 1u)
 #define ONES   UINT64_C(0x0101010101010101)
 
-/* The compiler uses SSE2 or NEON for these. A comparison gives -1 in each lane for which it is true. */
+/* The compiler uses SSE2 or NEON for these vector types. A comparison gives -1 in each lane for which it is
+ * true. */
 typedef uint8_t block __attribute__((vector_size(BLOCK)));
 typedef int8_t lanes __attribute__((vector_size(BLOCK)));
 typedef uint64_t halves __attribute__((vector_size(BLOCK)));
@@ -31,7 +32,8 @@ static inline bool has_high_bit(block bytes)
     return (both[0] | both[1]) & 0x80 * ONES;
 }
 
-/* Marks the bytes that begin with the 1 bits of `prefix`. SSE2 has no unsigned comparison. */
+/* Marks the bytes in which all the 1 bits of `prefix` are set. This replaces an unsigned comparison, which
+ * SSE2 does not have. */
 static inline lanes begins_with(block bytes, uint8_t prefix)
 {
     return (bytes & prefix) == prefix;
@@ -40,7 +42,8 @@ static inline lanes begins_with(block bytes, uint8_t prefix)
 /* Marks the bytes that make a character of three or four bytes overlong, a surrogate or too large. */
 static inline lanes out_of_range(block c, block first)
 {
-    lanes from_a0 = begins_with(c, 0x20), below_90 = (c & 0x30) == 0; /* if `c` continues a character */
+    /* Both masks are meaningful only where `c` is a continuation byte. */
+    lanes from_a0 = begins_with(c, 0x20), below_90 = (c & 0x30) == 0;
     lanes is_overlong = ((first == 0xe0) & ~from_a0) | ((first == 0xf0) & below_90);
     lanes is_surrogate = (first == 0xed) & from_a0;
     lanes is_too_large = (c >= 0xf5) | ((first == 0xf4) & ~below_90);
@@ -64,7 +67,7 @@ static inline void check_block(struct tally *t, const uint8_t *s)
     lanes is_overlong = (c & 0xfe) == 0xc0;
     t->faults |= (continues ^ must_continue) | is_overlong;
 
-    /* The multiplication adds up all bytes in the highest one. */
+    /* The multiplication sums all eight bytes of the word into its highest byte. */
     halves counts = (halves)-continues;
     t->continuations += (counts[0] + counts[1]) * ONES >> 56;
 }
@@ -80,7 +83,7 @@ size_t utf8_count_long(const uint8_t *s, size_t len)
     for (; len - at >= BLOCK; at += BLOCK)
         check_block(&t, s + at);
 
-    /* At least one zero follows the text here, and reveals a character that is cut off. */
+    /* In `tail`, at least one zero byte follows the text, so a truncated last character fails the check. */
     memcpy(tail, s + at - BEFORE, BEFORE + len - at);
     check_block(&t, tail + BEFORE);
 

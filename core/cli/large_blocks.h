@@ -13,11 +13,12 @@
  * thread can change the environment. */
 void large_blocks_read_environment(void);
 
-/* Each thread keeps up to one such block at the end of its arena, where malloc_trim cannot free it. So the blocks
- * are at most a 16th of `share_bytes`, which is a worker's share of the node's memory, or 0 if that is unknown.
+/* Each thread keeps up to one such block at the end of its arena, where malloc_trim cannot free it. The size
+ * of these blocks is therefore limited to a 16th of `share_bytes`, which is a worker's share of the node's
+ * memory, or 0 if that share is unknown.
  *
- * If the start is to be fast, call it after the host has started. The host's large tables then come from fresh
- * mappings, which calloc need not clear, and whose unused pages take no memory.
+ * For a fast start, call this function after the host has started. The host's large tables then come from
+ * fresh mappings, which calloc need not clear, and whose unused pages take no memory.
  *
  * glibc's manual marks mallopt as unsafe among threads, because it may initialize malloc, and because malloc reads
  * the settings without a lock. Neither matters here. malloc is initialized before main (sched/worker.c). Each of

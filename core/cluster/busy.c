@@ -8,13 +8,16 @@
 
 static_assert(BUSY_SLOW_MS % TICK_MS == 0 && BUSY_SLOW_MS / TICK_MS <= UINT8_MAX);
 
-/* A pausing process gets this much longer before it is stuck, so that a stuck receiver releases it first. */
+/* A process that is pausing as a sender counts as stuck this much later than other processes. If its receiver
+ * is stuck, the pause therefore ends before the sender counts as stuck too. */
 #define RELEASE_MS 1000u
 
-/* slot.verdict has one of these in its low bits, and above them the value of slot.taken at which it ends. */
+/* The low bits of slot.verdict contain one of these values. The higher bits contain the value of slot.taken
+ * at which that verdict expires. */
 enum verdict { KEEPS_UP, SLOW, BLOCKED, STUCK, VERDICTS };
 
-/* Returns for how long a receiver has been slow, after it has taken `count` messages in a further `ms`. */
+/* A receiver that had been slow for `slow_ms` has taken `count` messages in a further `ms`. Returns for how
+ * long it counts as slow afterwards. */
 static uint64_t add_period(uint64_t slow_ms, uint64_t count, uint64_t ms)
 {
     uint64_t allowed_ms = count * SLOW_MESSAGE_MS;
@@ -23,8 +26,9 @@ static uint64_t add_period(uint64_t slow_ms, uint64_t count, uint64_t ms)
     return slow_ms + ms < BUSY_SLOW_MS ? slow_ms + ms : BUSY_SLOW_MS;
 }
 
-/* Only the senders to a half-full mailbox come here, so a receiver never reads the clock for a message.
- * relaxed: if two threads note the same progress at once, either of their notes is right. */
+/* Updates slot.pace, and returns the current verdict. Only the senders to a half-full mailbox call this
+ * function, so a receiver never has to read the clock for a message. relaxed: if two threads record the same
+ * progress at once, either record is correct. */
 static enum verdict observe(struct slot *s, uint64_t now_ms)
 {
     struct pace pace = atomic_load_explicit(&s->pace, memory_order_relaxed);
@@ -47,8 +51,9 @@ static enum verdict observe(struct slot *s, uint64_t now_ms)
     return slow_ms + idle_ms >= BUSY_SLOW_MS ? SLOW : KEEPS_UP;
 }
 
-/* Returns the worse of the current verdict and the lasting one. A verdict lasts for the `length` messages that
- * are waiting, or for MAILBOX_LONG_MESSAGES. relaxed: as in observe. */
+/* Returns the worse of the current verdict and the verdict saved in the slot. A saved verdict applies until
+ * the receiver has taken the `length` messages that were waiting, but at most MAILBOX_LONG_MESSAGES. relaxed:
+ * as in observe. */
 static enum verdict judge(struct slot *s, uint64_t now_ms, uint32_t length)
 {
     uint32_t saved = atomic_load_explicit(&s->verdict, memory_order_relaxed), taken = table_taken(s);
@@ -58,8 +63,9 @@ static enum verdict judge(struct slot *s, uint64_t now_ms, uint32_t length)
     enum verdict current = observe(s, now_ms);
     if (current > lasting) {
         uint32_t count = length < MAILBOX_LONG_MESSAGES ? length : MAILBOX_LONG_MESSAGES;
-        /* A process that was stuck in its own work is protected again soon. Its first message proves too little,
-         * because any process takes one when its long turn ends, and may then hang in that message. */
+        /* If the process was stuck in its own work, the verdict expires after two messages, so that senders
+         * soon pause for it again. One message would not prove a recovery: any process takes a message when
+         * its long turn ends, and may then hang while handling it. */
         if (current == STUCK && !(table_awaited(s) & AWAITED_IN_PAUSE))
             count = 2;
         atomic_store_explicit(&s->verdict, (taken + count) * VERDICTS + current, memory_order_relaxed);
@@ -73,7 +79,7 @@ static bool exceeds(uint64_t load, uint64_t limit, uint64_t numerator, uint64_t 
            (load & LOAD_BYTES) > (limit & LOAD_BYTES) * numerator / denominator;
 }
 
-/* The result for a receiver that keeps up. */
+/* Judges a queue by its load alone, which gives the result for a receiver that keeps up. */
 static struct busy by_load(uint64_t load, uint64_t limit)
 {
     if (!table_is_long(load) || !exceeds(load, limit, 1, 2))
@@ -87,7 +93,7 @@ struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
     uint64_t load, limit;
     struct slot *s = table_find(&rt->table, to);
     if (!s && name_id) {
-        /* A vacancy ends by itself, so it is never stuck. */
+        /* A vacancy has a time limit, so it never counts as stuck. */
         if (names_read_vacancy(&rt->names, name_id, &load, &limit, &to))
             return by_load(load, limit);
         s = table_find(&rt->table, to);
@@ -101,7 +107,8 @@ struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
     if (busy.length == 0)
         return busy;
 
-    /* A low limit on the number of messages is how a user asks to drop them instead of waiting. */
+    /* Senders pause for a slow receiver only if its mailbox is nearly full. They do not pause if the limit on
+     * the number of messages is low, because a user sets such a limit to have messages dropped. */
     bool protects_slow_receiver = busy.is_nearly_full && limit / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES;
     enum verdict verdict = judge(s, env_now_ms(rt->env), busy.length);
     if (verdict == STUCK || (verdict != KEEPS_UP && !protects_slow_receiver))

@@ -10,13 +10,16 @@
  *   slow                    more than three quarters full, which is called nearly full
  *   stuck                   never, so the mailbox drops what exceeds its limit
  *
- * A pause must not hold up the very reply or message that the receiver needs. Senders recognise the cycles that
- * are visible on one node. Others, such as those through a pool or through a third node, look like any slow call.
- * A receiver that has waited in one call for BUSY_SLOW_MS is therefore *blocked*, and a sender that has a call to
- * answer may use the rest of the mailbox to finish its turn. That sender pauses again before the mailbox is full,
- * because its caller may have nothing to do with the receiver. A cycle of pauses ends when its processes are stuck.
- * These verdicts last until the receiver has taken the messages that were waiting, or the cycle would cost the same
- * time again for every few messages.
+ * If the receiver is waiting for a reply or a message from a sender, a pause of that sender would block both.
+ * Senders detect such a cycle of waits if it is visible on one node. Other cycles, such as those through a
+ * pool or a third node, look like any slow call. A receiver that has waited in one call for BUSY_SLOW_MS
+ * therefore counts as *blocked*. A sender that has a call to answer may then use the rest of the mailbox to
+ * finish its turn. That sender pauses again before the mailbox is full, because its caller may be unrelated
+ * to the receiver.
+ *
+ * If processes pause for each other in a cycle, the pauses end once those processes count as stuck. A verdict
+ * lasts until the receiver has taken the messages that were waiting. Otherwise the same cycle would cause the
+ * same delay again after every few messages.
  *
  * lua/dozor/routing/progress.lua applies the same times to the queues that Lua code keeps. */
 #ifndef CLUSTER_BUSY_H
@@ -27,15 +30,15 @@
 /* A receiver is slow if it has taken fewer than two messages a second for this long. The time is shorter than a
  * call's default timeout, because the receiver may be waiting for the very sender that is pausing. */
 #define BUSY_SLOW_MS 4000u
-/* A receiver is stuck if it has taken nothing for this long. That exceeds the default limits of a call and of a
- * turn, so a handler that runs into either still loses no message. */
+/* A receiver is stuck if it has taken nothing for this long. This time exceeds the default time limits of a
+ * call and of a turn, so a receiver whose handler reaches either limit still loses no message. */
 #define BUSY_STUCK_MS 15000u
 
 struct busy {
     uint32_t length; /* the messages in the queue, or 0 if senders need not pause */
     bool is_nearly_full;
     bool is_blocked; /* the receiver may be waiting for a sender, and its mailbox still has room */
-    /* The process whose mailbox it is, or PID_NONE. For another node, see busy_mailboxes_find. */
+    /* The owner of the mailbox, or PID_NONE. For a mailbox on another node, see busy_mailboxes_find. */
     struct pid receiver;
 };
 

@@ -9,8 +9,9 @@
 #define RENEW_MS 100u
 #define VALID_MS 500u
 
-/* The last field of a frame is 0 unless the mailbox is nearly full. It then has the flag BUSY_HAS_SLOT and a slot
- * index, which is 0 if the receiver is unknown, and it may have BUSY_IS_BLOCKED. A node of 1.2 sends only 1. */
+/* The last field of a frame is 0 unless the mailbox is nearly full. In that case the field contains the flag
+ * BUSY_HAS_SLOT, a slot index (0 if the receiver is unknown), and possibly the flag BUSY_IS_BLOCKED. A node
+ * that runs version 1.2 sends just 1 for a nearly full mailbox. */
 #define BUSY_HAS_SLOT   0x1000000u
 #define BUSY_IS_BLOCKED 0x2000000u
 
@@ -22,7 +23,7 @@ struct made {
     uint64_t id;
     struct pid to;
     uint32_t name_id;
-    struct busy sent; /* as in the latest frame, which was sent at sent_ms */
+    struct busy sent; /* the state in the latest frame, which was sent at sent_ms */
     uint64_t sent_ms;
 };
 
@@ -49,7 +50,7 @@ void busy_mailboxes_fini(struct busy_mailboxes *b)
 
 /* --- this node's mailboxes --- */
 
-/* Sets `waiting_nodes` of a process to the number of its announcements. */
+/* Sets slot.waiting_nodes of `receiver` to the number of current announcements about its mailbox. */
 static void count_waiting_nodes(struct busy_mailboxes *b, struct pid receiver)
 {
     struct slot *slot = table_find(&b->rt->table, receiver);
@@ -100,7 +101,8 @@ static void renew(struct busy_mailboxes *b, struct made *a, uint64_t now_ms)
     }
 }
 
-/* True if a sender that the latest frame let continue must now pause. That cannot wait for the next check. */
+/* True if a sender that was allowed to continue under the state `sent` must pause under the state `now`. Such
+ * a change is announced at once, instead of at the next periodic check. */
 static bool has_become_urgent(struct busy sent, struct busy now)
 {
     return (now.is_nearly_full && !sent.is_nearly_full) || (sent.is_blocked && !now.is_blocked);

@@ -38,7 +38,8 @@ static inline uint64_t busy_mailboxes_key(const struct nodes *nodes, uint32_t no
 }
 
 /* Announces a busy destination to `node`, which has sent it a message under `id`. `busy` is the result of
- * busy_examine for `to` and `name_id`. The announcement of a name passes from its owner to its vacancy, and on to the next owner. */
+ * busy_examine for `to` and `name_id`. An announcement about a name follows that name: it applies first to
+ * the owner's mailbox, then to the vacancy, and then to the next owner's mailbox. */
 void busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, uint64_t id, struct pid to,
                              uint32_t name_id, struct busy busy);
 /* Handles the body of a CLUSTER_BUSY frame from `node`. Errors: ERR_FORMAT. */

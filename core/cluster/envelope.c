@@ -33,7 +33,8 @@ static_assert(sizeof(struct msg) <= NET_HEADROOM,
 
 /* --- order --- */
 
-/* The bit of net_order.receivers for a message to a name, whose process only the other node knows. */
+/* The bit of net_order.receivers for all messages to names. Only the other node knows which process owns a
+ * name. */
 #define NAMED_RECEIVER (UINT64_C(1) << (NET_RECEIVERS - 1))
 
 static uint64_t key_of(struct pid p)
@@ -59,11 +60,12 @@ uint64_t envelope_key(const struct msg *msg)
 
 struct net_order envelope_order(const struct msg *msg, bool is_named)
 {
-    /* If a message to a name followed those to addresses, it would have to wait for all of them. */
+    /* A message to a name does not wait for messages to addresses. Its receiver is unknown here, so it would
+     * have to wait for all of them. */
     if (is_named)
         return (struct net_order){.receivers = NAMED_RECEIVER};
 
-    /* A call to an address follows its caller's messages to the same process, and those to any name. */
+    /* A call to an address waits for its caller's earlier messages to the same process, or to any name. */
     if (msg_is_addressed(msg) && msg->kind == MSG_CALL)
         return (struct net_order){.receivers = receiver_bit(msg->to) | NAMED_RECEIVER,
                                   .follows = (uint16_t)(1u << frame_lane(key_of(msg->from))),

@@ -82,8 +82,8 @@ static int send_spawn(struct remote_starts *r, struct thread *from, uint32_t nod
     return err;
 }
 
-/* Like send_spawn, but leaves out the child's weight. No selector chooses an older node for a child with a weight,
- * but a child may be restarted on such a node after an update has given it one. */
+/* Like send_spawn, but leaves out the child's weight. No selector chooses an older node for a child with a
+ * weight, but a child may be restarted on such a node after an update has given the child a weight. */
 static int send_to_older_node(struct remote_starts *r, struct thread *from, uint32_t node,
                               const struct msg *m)
 {

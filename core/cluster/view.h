@@ -21,7 +21,8 @@ struct view {
      * The number is ignored after `promised_until_ms`. */
     uint32_t promised;
     uint64_t promised_until_ms;
-    /* Likewise, the load that this host will have, until `expected_until_ms`. */
+    /* The load that this host will have once the children recently placed or moved have arrived or left. The
+     * value is ignored after `expected_until_ms`. */
     int64_t expected_load;
     uint64_t expected_until_ms;
     atomic_bool draining;
@@ -46,7 +47,8 @@ size_t view_candidates(const struct view *v, struct candidate *out, size_t cap);
 /* Counts a process that was just placed on the node, and is not yet in the node's own
  * process count. `node` is 0 for this host. */
 void view_count_placed(struct view *v, uint32_t node);
-/* Likewise, changes the estimate of a node's load by the weight of a child that will arrive or leave. */
+/* Changes the estimate of a node's load by the weight of a child that will arrive or leave. `node` is 0 for
+ * this host. */
 void view_count_weight(struct view *v, uint32_t node, int64_t change);
 
 /* Builds this host's record in the format of cluster.nodes(). `transport` may be NULL. */

@@ -186,8 +186,8 @@ typedef struct dz_host_options {
      * the reason "runaway". The maximum is one day, and 0 means no limit. With the default,
      * DZ_MAX_TURN_DEFAULT, the limit is 10000, and a turn on a shared worker may use 3000 ms of CPU time. */
     uint64_t max_turn_ms;
-    /* The soft limit on each worker's Lua memory, at most 1048576. With the default, 0, it follows the free
-     * memory of the container or machine. */
+    /* The soft limit on each worker's Lua memory, at most 1048576. With the default, 0, the limit follows the
+     * free memory of the container or machine. */
     uint64_t worker_memory_mb;
     /* Experimental: a minor release may ignore this field. How long an idle thread spins before sleeping, at
      * most 1 s. Default 20 */
@@ -820,9 +820,9 @@ typedef struct dz_metric_options {
  * another type, other labels or other buckets, or is used by another metric's samples), too_large (the host
  * has 1000 metrics), out_of_memory.
  *
- * A labelled gauge that a supervised child has set is not exported once that process has ended, unless the child is
- * temporary or has set it in `terminate`. Any other series outlives the children that have updated it, until a full
- * metric needs its room. */
+ * A labelled gauge that a supervised child has set is not exported once that process has ended, unless the
+ * child is temporary or has set it in `terminate`. Any other series remains after the children that updated
+ * it have exited, until the metric is full and needs room for a new series. */
 DZ_API int dz_host_define_metric(dz_host *host, const char *name, const dz_metric_options *options,
                                  dz_metric **out);
 
@@ -839,8 +839,8 @@ DZ_API int dz_metric_set(dz_metric *metric, double value, const char *const *lab
 DZ_API int dz_metric_observe(dz_metric *metric, double value, const char *const *labels);
 /* Experimental: a minor release may change or remove this function.
  *
- * Ends the series with these labels at once, if it exists. A later update creates it again, starting from 0. The rules
- * and errors of dz_metric_inc apply. */
+ * Removes the series with these labels at once, if it exists. A later update creates the series again,
+ * starting from 0. The rules and errors of dz_metric_inc apply. */
 DZ_API int dz_metric_remove(dz_metric *metric, const char *const *labels);
 
 /* --------------------------------------------------------------------------------------- C behaviours --- */

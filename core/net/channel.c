@@ -138,8 +138,10 @@ int channel_feed(struct channel *c, const uint8_t *data, size_t len)
     if (len == 0)
         return 0;
 
-    /* Long frames rarely end where a read does, so moving the rest each time would copy half of all bytes again.
-     * With TLS, the room that these bytes will need is not known. */
+    /* The consumed bytes are removed only if nothing else is buffered, or if the new bytes do not fit. A read
+     * rarely ends at the end of a long frame, so moving the unconsumed bytes after every read would copy half
+     * of all input again. With TLS, the size of the decrypted input is unknown, so the consumed bytes are
+     * always removed. */
     bool has_room = !c->tls && c->in.cap - c->in.len >= len;
     if (c->in_used == c->in.len || !has_room) {
         buf_consume(&c->in, c->in_used);

@@ -3,10 +3,11 @@
  * Threads: any, under the lock that protects the session.
  * Fails:   ERR_NOMEM; the order is then unchanged.
  *
- * Most messages are in their sender's lane, but some are in their receiver's (struct net_order). A message waits
- * for the earlier messages of the other kind that share a receiver with it. It waits for nothing that was queued
- * after those, so a large message to another receiver delays it only by being ahead of one of them. The oldest
- * message of a session never waits, so lanes cannot deadlock.
+ * There are two kinds of message: most travel in their sender's lane, and some in their receiver's lane
+ * (struct net_order). A message waits for the earlier messages of the other kind that have a receiver in
+ * common with it. It does not wait for anything that was queued after those messages. A large message to
+ * another receiver therefore delays it only if that large message precedes one of the awaited messages in its
+ * lane. The oldest message of a session never waits, so lanes cannot deadlock.
  *
  * The messages of each lane are numbered from 1. The numbers wrap around, which is harmless: an outdated number
  * can only make a message wait for an earlier one unnecessarily. */
@@ -19,13 +20,14 @@
 
 /* The messages of one kind: those in their senders' lanes, or those in their receivers'. */
 struct order_kind {
-    uint64_t receivers;                        /* of all messages since the lanes were last empty */
+    /* The receiver bits of all messages of this kind since the lanes were last empty. */
+    uint64_t receivers;
     uint32_t last[NET_RECEIVERS][FRAME_LANES]; /* the number of the newest message to a receiver in a lane */
 };
 
 /* Initialised by zeroing. */
 struct order {
-    uint32_t unfinished; /* in all lanes */
+    uint32_t unfinished; /* the number of unfinished messages in all lanes */
     uint32_t added[FRAME_LANES];
     uint32_t finished[FRAME_LANES];
     struct order_kind by_sender, by_receiver;

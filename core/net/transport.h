@@ -140,12 +140,13 @@ struct transport;
 #define NET_RECEIVERS 64u
 #define NET_ALL_LANES 0xffffu
 
-/* The earlier messages with other keys that a message must not overtake: those that differ from it in
- * `is_by_receiver`, share a bit of `receivers` with it, and are in one of the lanes `follows`. A zeroed struct
- * orders a message by its key alone. */
+/* Describes which earlier messages with other keys a message must not overtake. An earlier message counts if
+ * it has the opposite `is_by_receiver`, has a bit of `receivers` in common with this message, and is in one
+ * of the lanes in `follows`. A zeroed struct orders a message by its key alone. */
 struct net_order {
     uint64_t receivers; /* a bit for each receiver, chosen by a hash */
-    /* These share one word, so that a function returns them in a register without a detour through memory. */
+    /* The next two fields share one word, so that a function can return them in a register without first
+     * storing them in memory. */
     uint64_t follows : 16;       /* a bit for each lane; see frame_lane */
     uint64_t is_by_receiver : 1; /* the message's key is derived from its receiver, and not from its sender */
 };

@@ -11,8 +11,9 @@
 struct mailbox {
     struct msg *head;
     struct msg *tail;
-    /* A search has ruled out the messages up to this one, or none if it is NULL. Only the search moves the mark
-     * forwards. A removal keeps it true, and a message that is put at the front clears it. */
+    /* A selective receive has found that no message up to and including this one can match. NULL if no
+     * message is ruled out. Only that search moves the pointer forwards. Removing this message moves the
+     * pointer to the previous one, and putting a message at the front resets it to NULL. */
     struct msg *ruled_out;
 };
 

@@ -32,8 +32,9 @@ enum spawn_flag {
     SPAWN_UNIT = 64,
     /* Used with `coordinator`: the spec describes a tree, which becomes the new supervisor's only child. */
     SPAWN_TREE_AS_UNIT = 128,
-    /* For spawn_remote: starts nothing, and replies nil if the node has the behaviour, and room for the weight.
-     * Together with SPAWN_BY_UPDATE, it instead gives the weight to the running child whose pid is in `parent`. */
+    /* For spawn_remote: starts nothing, and replies nil if the node has both the behaviour and enough
+     * capacity for the weight. Together with SPAWN_BY_UPDATE, the probe instead sets the weight of the
+     * running child whose pid is in `parent`. */
     SPAWN_PROBE = 256,
     /* Sets ROLE_GUARDED; used for a unit of a shared supervisor and for its descendants. */
     SPAWN_GUARDED = 512,
@@ -109,7 +110,7 @@ struct spawn {
     /* The child is a *job*: together with its subtree, it counts as one piece of its supervisor's work
      * (work.h). */
     bool is_job;
-    uint32_t weight; /* see table.h; 0 for a unit, which its coordinator counts */
+    uint32_t weight; /* see table.h; 0 for a unit, because its coordinator counts the unit's weight */
     /* For SPAWN_SUPERVISOR, on this host only. If set, the new supervisor is a share, which runs a
      * shared supervisor's units on this node and reports to this process. */
     struct pid coordinator;
@@ -143,7 +144,8 @@ int spawn_send(struct thread *t, uint32_t thread, struct msg **take, struct pid 
 /* Sends the SPAWN to its reserved slot, `m->to`, and counts the child's weight. If the weight does not fit, frees
  * the slot instead, and replies with the refusal. Takes ownership of the message. */
 void spawn_admit(struct thread *t, struct msg *m, uint32_t weight);
-/* Builds the error with which the node `node_id` declines a child. Its field `weight` marks a lack of room. */
+/* Builds the error with which the node `node_id` declines a child. The error has the field `weight`, which
+ * shows that the cause is a lack of capacity. */
 void spawn_build_no_room(const struct table *t, struct build *b, const char *node_id, int64_t weight);
 /* Replies to a SPAWN that this node has no room for the weight. The reply comes from the pid `by`. */
 void spawn_refuse_weight(struct thread *t, const struct msg *m, struct pid by, uint32_t weight);

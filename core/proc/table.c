@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-#define LONGEST_CHAIN 16 /* of the waits that table_follow_waits follows */
+#define LONGEST_CHAIN 16 /* the maximum number of waits that table_follow_waits follows */
 
 static uint64_t load_of(uint64_t messages, uint64_t bytes)
 {
@@ -157,7 +157,8 @@ bool table_add_weight(struct table *t, int64_t change, bool must_fit)
 
 bool table_set_weight(struct table *t, struct pid pid, uint32_t weight, bool must_fit)
 {
-    /* If the slot is found, a concurrent table_release has yet to take the lock, and subtracts the new weight. */
+    /* If the slot is found, a concurrent table_release has not taken the lock yet, and will therefore
+     * subtract the new weight. */
     pthread_mutex_lock(&t->lock);
     struct slot *s = table_find(t, pid);
     bool fits = !s || add_weight(t, (int64_t)weight - s->weight, must_fit);

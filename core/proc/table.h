@@ -61,9 +61,9 @@ struct slot {
      * when the process dequeues a message, and when the process itself pauses as a sender. */
     _Atomic uint32_t taken;
     _Atomic struct pace pace;
-    _Atomic uint32_t verdict; /* the lasting verdict on that progress (cluster/busy.c) */
-    /* 0, or AWAITED_IN_CALL or AWAITED_IN_PAUSE. If the process that this one has called or is pausing for is on
-     * this host, its slot index is added. */
+    _Atomic uint32_t verdict; /* the senders' saved verdict on that progress (cluster/busy.c) */
+    /* What the process is waiting for: 0, AWAITED_IN_CALL or AWAITED_IN_PAUSE. If the callee, or the receiver
+     * that has caused the pause, is on this host, the value also contains that process's slot index. */
     _Atomic uint32_t awaited;
     /* A busy thread does not read its inbox, so the sender of a STOP or a REQ_HAND_OVER records the message
      * in the next two flags. handover.c uses them to detect a missed save. */
@@ -248,7 +248,7 @@ static inline void table_set_awaited(struct slot *s, uint32_t index)
  * subtracts the weights of shared children itself (lua/dozor/coordinator/capacity.lua). The check and the
  * count of a weight are one step, under the table's lock, so any thread may call these functions. */
 
-/* relaxed, in both: the numbers publish no other data. */
+/* relaxed, in the next two functions: the numbers publish no other data. */
 static inline int64_t table_weights(const struct table *t)
 {
     return atomic_load_explicit(&t->weights, memory_order_relaxed);
@@ -257,7 +257,8 @@ static inline int64_t table_capacity(const struct table *t)
 {
     return atomic_load_explicit(&t->capacity, memory_order_relaxed);
 }
-/* True if the load may change by `change`. It may always shrink, even above the capacity. */
+/* True if the load may change by `change`. A decrease is always allowed, even if the load stays above the
+ * capacity. */
 bool table_weight_fits(const struct table *t, int64_t change);
 /* Changes the load. With `must_fit`, changes nothing and returns false unless table_weight_fits is true. */
 bool table_add_weight(struct table *t, int64_t change, bool must_fit);
@@ -311,10 +312,11 @@ static inline void table_give_back_local(struct slot *s, uint32_t bytes)
     table_count_progress(s);
 }
 
-/* Returns `limit`, raised by as many sends and casts as `links` full links can have under way. */
+/* Returns `limit` plus the sends and casts that can be in flight on `links` full links. */
 uint64_t table_overdrawn_limit(uint64_t limit, uint32_t links);
-/* Like table_reserve_room for a mailbox that is full, but with table_overdrawn_limit. When a node is told to wait,
- * it may already have filled its link, and the mailbox must take those messages, however low its limit is. */
+/* Like table_reserve_room, but applies table_overdrawn_limit. Call it for a mailbox that is full. When
+ * another node is asked to pause, it may already have filled its link. The mailbox must accept those
+ * messages, however low its own limit is. */
 bool table_overdraw_room(struct slot *s, uint32_t gen, uint32_t bytes, uint32_t links);
 
 /* The following functions are for back-pressure. Any thread may call them, and the results are only hints. */
@@ -327,9 +329,9 @@ static inline bool table_is_long(uint64_t load)
 {
     return load / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES || (load & LOAD_BYTES) > MAILBOX_LONG_BYTES;
 }
-/* Follows the calls and pauses in which `s` waits for other processes of this host. Returns the process that waits
- * for the slot `wanted`, or else the last process of that chain. Returns NULL if the chain is too long to follow,
- * which it also is if it has a cycle. */
+/* Follows the calls and pauses in which `s` waits for other processes of this host. Returns the process that
+ * waits for the slot `wanted`, or else the last process of that chain. Returns NULL if the chain is too long
+ * to follow, or has a cycle. */
 const struct slot *table_follow_waits(const struct table *t, const struct slot *s, uint32_t wanted);
 
 /* Iterates over the pids of all live, visible processes in slot order. Set *index to 0 before the first call.

@@ -9,8 +9,9 @@
 #define CGROUPS_ROOT       "/sys/fs/cgroup"
 #define CGROUPS_PATH_BYTES 4096
 
-/* Calls `visit` with the directory of each group that the file `list` names, and of all its ancestors. Those are
- * the groups of cgroup v2, and those of cgroup v1 that have this controller. A directory may not exist. */
+/* Calls `visit` with the directory of each group that is named in the file `list`, and with the directories
+ * of the group's ancestors. Covers the groups of cgroup v2, and those groups of cgroup v1 that have
+ * `controller`. `visit` may receive a directory that does not exist. */
 void cgroups_visit(const char *list, const char *root, const char *controller,
                    void (*visit)(void *ctx, const char *dir), void *ctx);
 /* Reads the first line of a group's file. */

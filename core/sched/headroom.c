@@ -15,11 +15,12 @@
 #define MS         UINT64_C(1000000)
 #define REFUSED_NS (10000 * MS) /* see headroom_has_refused */
 
-/* The lines of /proc/self/status, in KiB. */
+/* The keys in /proc/self/status whose values, in KiB, add up to this process's memory. */
 static const char *const own_keys[] = {"\nRssAnon:", "\nRssShmem:", "\nVmSwap:", NULL};
 
-/* The lines of memory.stat, in bytes. The first list whose first key is in the file applies. The lists of active
- * and inactive pages include shared memory. Unlike `anon`, they omit the pages that a program has freed lazily. */
+/* The keys in memory.stat whose values, in bytes, add up to a group's memory. The first row whose first key
+ * occurs in the file is used. The kernel's counts of active and inactive pages include shared memory. Unlike
+ * `anon`, they omit the pages that a program has freed lazily. */
 static const char *const group_keys[][8] = {
     {"\ntotal_active_anon ", "\ntotal_inactive_anon ", "\ntotal_unevictable ",
      "\ntotal_swap "}, /* cgroup v1 */
@@ -65,7 +66,7 @@ static void close_group(const struct headroom *h)
 }
 
 /* Chooses this group if its limit is the lowest so far. Without any limit, the program's own group is chosen,
- * because it may get one later. */
+ * because that group may get a limit later. */
 static void consider_group(void *ctx, const char *dir)
 {
     struct headroom *h = ctx;
@@ -131,7 +132,7 @@ bool headroom_is_short(struct headroom_reading node)
     return node.used > headroom_scale(node) - headroom_scale(node) / SHORT_PART;
 }
 
-/* Returns the file's text, after a newline that lets the first key match like the others. */
+/* Returns the file's text with a newline prepended, because every key begins with a newline. */
 static const char *read_text(int fd, char text[FILE_BYTES])
 {
     ssize_t len = fd < 0 ? 0 : pread(fd, text + 1, FILE_BYTES - 2, 0);
@@ -168,8 +169,8 @@ static uint64_t used_by_group(struct headroom *h, char text[FILE_BYTES])
     return 0;
 }
 
-/* The limit is read each time, because a container can be resized while it runs. The group's figures may lag
- * behind the program's own. */
+/* The limit is read each time, because a container can be resized while it runs. The group's statistics may
+ * lag behind those of this process, so the larger usage counts. */
 static void measure(struct headroom *h, uint64_t now_ns)
 {
     char text[FILE_BYTES];
@@ -232,7 +233,9 @@ bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total, uint64
         return false;
 
     struct headroom_reading node = headroom_read(h);
-    /* If other clients hold as much, more will come. There must be room to produce such a buffer, and to keep it. */
+    /* If other clients have buffers as large as this one, more such buffers are likely to follow. The node
+     * then needs room to produce one more (LARGE_COPIES) and to keep it. This allowance is at most the size
+     * of the other clients' buffers. */
     uint64_t used = node.used + coming + smaller((LARGE_COPIES + 1) * bytes, minus(total, bytes));
     if (used <= node.limit - node.limit / REFUSING_PART || used + total <= headroom_scale(node))
         return false;

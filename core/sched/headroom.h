@@ -4,9 +4,10 @@
  * Fails:   a file that cannot be read counts as no limit and no use.
  *
  * The limit is the memory of the machine or of the tightest control group, plus the swap that the node may
- * use. Only memory that the kernel cannot drop counts as used, so cached files do not. Under a group's limit,
- * that includes the store's agents and the supervised programs. Otherwise it is this OS process's alone,
- * because the kernel's estimate of a machine's available memory omits caches such as that of ZFS. */
+ * use. Only memory that the kernel cannot reclaim counts as used, so cached files do not count. Under a
+ * group's limit, the used memory includes the store's agents and the supervised programs. Otherwise only this
+ * OS process counts, because the kernel's estimate of a machine's available memory omits caches such as that
+ * of ZFS. */
 #ifndef SCHED_HEADROOM_H
 #define SCHED_HEADROOM_H
 
@@ -19,9 +20,9 @@ struct headroom {
     int status_fd, limit_fd, stat_fd, swapped_fd; /* -1: none */
     uint64_t machine_bytes, swap_bytes;
     /* relaxed: each of the following is an estimate or a statistic, and publishes no other data. */
-    _Atomic uint64_t limit, used, outdated_ns; /* the last reading, and the time until which it serves */
-    _Atomic uint64_t
-        socket_bytes; /* the part of `used` in the kernel's buffers; only cgroup v2 counts those */
+    _Atomic uint64_t limit, used, outdated_ns; /* the last reading, and the time at which it expires */
+    /* The part of `used` that is in the kernel's socket buffers. Only cgroup v2 reports this number. */
+    _Atomic uint64_t socket_bytes;
     _Atomic uint64_t refusals, refused_ns; /* see headroom_count_refusal */
 };
 
@@ -31,29 +32,32 @@ struct headroom_reading {
 
 /* `h` must be zeroed. While it is not open, it imposes no limit. */
 void headroom_open(struct headroom *h);
-/* Like headroom_open, for a machine with this memory and swap. `list` and `root` are those of cgroups_visit. */
+/* Like headroom_open, for a machine with this memory and swap. `list` and `root` are passed to
+ * cgroups_visit. */
 void headroom_open_sized(struct headroom *h, const char *list, const char *root, uint64_t machine_bytes,
                          uint64_t swap_bytes);
 void headroom_close(struct headroom *h);
 
 /* Returns a recent reading, which near the limit is at most a millisecond old. `h` must be open. */
 struct headroom_reading headroom_read(struct headroom *h);
-/* Makes the next reading a new one. Call it after returning much memory to the system. */
+/* Discards the cached reading, so that the next headroom_read measures again. Call it after returning much
+ * memory to the system. */
 void headroom_forget(struct headroom *h);
 
-/* The limit without the reserve. */
+/* Returns the node's limit minus its reserve (memory_thresholds.h). */
 uint64_t headroom_scale(struct headroom_reading node);
 /* True above about 85 % of the limit. */
 bool headroom_is_short(struct headroom_reading node);
 /* Like headroom_is_short, for the last reading that any thread has made, however old it is. */
 bool headroom_was_short(struct headroom *h);
 
-/* True if the node is short of memory, and a server whose connections take `total` bytes could not double them.
- * `coming` counts as used: it is what the clients can add before the server next runs. While both are small, this
- * function and the next read nothing. */
+/* True if the node is short of memory, and has no room for a server's connections to double the `total` bytes
+ * that they use. `coming` is the number of bytes that the clients can add before the server next runs, and
+ * counts as used. While `total` + `coming` is small, this function and headroom_refuses return false without
+ * reading any file. */
 bool headroom_is_tight(struct headroom *h, uint64_t total, uint64_t coming);
-/* True if the node cannot spare `bytes` for one client of a server whose buffers, with those, have `total`.
- * Counts a refusal. */
+/* True if the node cannot spare `bytes` for one client of a server. `total` is the size of all the server's
+ * buffers, including `bytes`. A true result is counted as a refusal. */
 bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total, uint64_t coming);
 
 /* Records that a client, a message or durable work was refused, delayed or ended for lack of the node's memory. */

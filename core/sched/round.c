@@ -6,7 +6,7 @@
 #include "proc/inbox.h"
 
 #define CLOCK_EVERY  8u    /* inbox messages between two clock reads on the system thread */
-#define TIMER_MAX_NS 2000u /* the most time that the processes get in return for one fired timer */
+#define TIMER_MAX_NS 2000u /* the maximum run time that processes get for each fired timer */
 
 /* --- turns --- */
 

@@ -38,7 +38,7 @@ bool worker_has_work(struct worker *w);
 
 /* Runs one scheduler round without blocking. Returns true if any work was done. */
 bool sched_step(struct worker *w);
-/* Like sched_step, for a caller that has just read the clock. */
+/* Like sched_step, for a caller that has just read the clock, and passes that time as `now_ns`. */
 bool sched_step_at(struct worker *w, uint64_t now_ns);
 /* Returns the time at which the thread's next timer is due, or TIME_FOREVER. */
 uint64_t sched_next_ns(struct worker *w);

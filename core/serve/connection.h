@@ -45,10 +45,10 @@ void connection_name_route(struct thread *t, struct pid pid, uint64_t ref, const
 /* Lets the request with this ref open a WebSocket from any origin. Does nothing unless `pid` is a connection
  * on this thread. */
 void connection_allow_origin(struct thread *t, struct pid pid, uint64_t ref);
-/* Takes over a file, which from the offset `at` on is the body of a REPLY_FILE to the call `ref`. Any other
- * reply to that call closes the file. Returns false, and takes nothing, unless `pid` is a connection with a
- * socket on this thread. A connection holds one file at a time, so that pipelined requests cannot use up the
- * descriptors. */
+/* Takes ownership of the file `fd`. If the reply to the call `ref` is a REPLY_FILE, its body is the file from
+ * the offset `at` on. Any other reply to that call closes the file. Returns false, and leaves `fd` to the
+ * caller, unless `pid` is a connection with a socket on this thread. A connection holds one file at a time,
+ * so that pipelined requests cannot use up the descriptors. */
 bool connection_attach_file(struct thread *t, struct pid pid, uint64_t ref, int fd, uint64_t at);
 /* Formats an address, such as "10.0.0.7:40112" or "[::1]:40112". */
 void connection_format_address(const struct sockaddr_storage *address, char out[PEER_TEXT]);

@@ -61,7 +61,7 @@ struct unanswered {
 struct attached_file {
     int fd; /* -1 if there is none */
     uint64_t at;
-    uint64_t ref; /* of the call */
+    uint64_t ref; /* the ref of the call whose reply will use the file */
 };
 
 struct connection {

@@ -199,8 +199,8 @@ void input_count(struct connection *c)
     c->buffered = bytes;
     uint64_t all = set_share(c, bytes + unanswered);
 
-    /* Input that is left in the socket takes the container's memory too. A refused client keeps sending, and so
-     * counts as receiving until its connection is closed. */
+    /* Input that is left in the socket also counts towards the container's memory. A refused client keeps
+     * sending, and so counts as receiving until its connection is closed. */
     size_t waiting = bytes + (bytes > 0 && holds_back(c) ? count_arrived(c) : 0);
     if (!c->was_refused)
         set_counted(&c->is_receiving, &c->options->receivers, waiting > SHORT_READ_BYTES);
@@ -311,8 +311,9 @@ static bool waits_for_handshake(const struct connection *c)
     return c->tls && tls_socket_is_waiting(c->tls);
 }
 
-/* True if the next read goes straight into the input buffer, as the rest of a long message does. A short
- * message must not reserve room for a whole read, because no limit counts unused capacity. */
+/* True if the next read goes straight into the input buffer, which is the case for the rest of a long
+ * message. A short message must not reserve room for a whole read, because no limit counts unused
+ * capacity. */
 static bool reads_in_place(const struct connection *c)
 {
     return !c->tls && c->phase == PHASE_OPEN && c->in.len >= READ_BYTES;

@@ -142,8 +142,8 @@ void serve_options_unref(struct serve_options *o)
     mem_free(o);
 }
 
-/* Includes the kernel's buffers, which take whole responses of a few MB from a client that does not read.
- * relaxed: the sums publish no other data. */
+/* Returns the size of the server's buffers. This includes the kernel's socket buffers, which can hold whole
+ * responses of a few MB for a client that does not read. relaxed: the sums publish no other data. */
 static uint64_t buffered_bytes(const struct serve_options *o, struct headroom *node)
 {
     return atomic_load_explicit(&node->socket_bytes, memory_order_relaxed) +
@@ -152,7 +152,8 @@ static uint64_t buffered_bytes(const struct serve_options *o, struct headroom *n
            atomic_load_explicit(&o->chunks.memory, memory_order_relaxed);
 }
 
-/* What the clients can add to the kernel's buffers before their workers next read. */
+/* Returns the bytes that the clients can add to the kernel's buffers before the workers next read their
+ * sockets. */
 static uint64_t coming_bytes(const struct serve_options *o, struct headroom *node)
 {
     uint64_t receivers = atomic_load_explicit(&o->receivers, memory_order_relaxed);
@@ -165,8 +166,9 @@ static uint64_t connection_count(const struct serve_options *o)
     return atomic_load_explicit(&o->refs, memory_order_relaxed);
 }
 
-/* Of the buffers, only the input that new connections may have brought along counts, or a few stalled clients would
- * lock out all others. The host's own listeners go on, so that an overloaded node can be observed. */
+/* The only buffers that count here are the unread input of new connections. If all buffers counted, a few
+ * stalled clients would lock out all others. The host's internal listeners keep accepting, so that an
+ * overloaded node can still be observed. */
 bool serve_must_not_accept(const struct serve_options *o, struct headroom *node)
 {
     uint64_t count = connection_count(o);

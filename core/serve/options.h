@@ -90,9 +90,11 @@ void serve_options_unref(struct serve_options *o); /* accepts NULL */
 
 /* True while the server must accept no connections, because they could take the node's last memory. */
 bool serve_must_not_accept(const struct serve_options *o, struct headroom *node);
-/* True while its connections must not read ahead, because they or their buffers could take that memory. */
+/* True while the server's connections must not read ahead, because they or their buffers could take the
+ * node's last memory. */
 bool serve_must_save_memory(const struct serve_options *o, struct headroom *node);
-/* True if the node cannot spare these bytes of one connection's input or output. Counts a refusal. */
+/* True if the node cannot spare these bytes of one connection's input or output. A true result is counted as
+ * a refusal. */
 bool serve_lacks_memory(const struct serve_options *o, struct headroom *node, uint64_t bytes);
 
 #endif

@@ -20,7 +20,8 @@ static bool remove_prefix(struct str *text, struct str prefix)
     return true;
 }
 
-/* Returns the name in "name" or "name:port", without a final dot. It is "localhost" for a loopback address. */
+/* Returns the name in "name" or "name:port", without a final dot. Returns "localhost" for a loopback
+ * address. */
 static struct str host_name(struct str authority)
 {
     size_t digits_at = authority.len;

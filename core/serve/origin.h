@@ -13,7 +13,7 @@ struct origin_headers {
     struct str origin;
     struct str host;
     struct str forwarded_host; /* X-Forwarded-Host, which a page cannot set; a list after several proxies */
-    struct str forwarded;      /* Forwarded (RFC 7239), whose parameters `host` mean the same */
+    struct str forwarded;      /* Forwarded (RFC 7239); its `host` parameters are like X-Forwarded-Host */
 };
 
 /* True if the origin is "null", or an http or https origin whose host name is in none of the other headers.

@@ -9,9 +9,11 @@
 #include "serve/connection_log.h"
 #include "serve/timeouts.h"
 
-/* The most that a turn sends of a file, which bounds the time that the worker may wait for the disk. */
+/* The maximum number of bytes of a file that one turn sends. This bounds the time that the worker may wait
+ * for the disk. */
 static constexpr size_t FILE_TURN_BYTES = 1u << 20;
-/* The sizes in which a file is read into the queue. On a plain socket, a piece only waits for room. */
+/* The sizes of the pieces in which a file is read into the queue. On a plain socket, sendfile sends most of
+ * the file, and a small piece is written only to find out when the socket has room again. */
 static constexpr size_t PLAIN_PIECE_BYTES = 4096;
 static constexpr size_t TLS_PIECE_BYTES = 262144;
 
@@ -25,7 +27,7 @@ static void note_sent(struct connection *c)
         return;
 
     if (c->phase == PHASE_OPEN)
-        c->may_send_more = true; /* the client takes the connection to be kept alive */
+        c->may_send_more = true; /* the client assumes that the connection is kept alive */
     timeouts_arm(c);             /* the timer was set for the write's timeout, and GRACE_MS is shorter */
 }
 
@@ -60,11 +62,13 @@ static void set_socket_option(struct connection *c, int name, const void *value,
         (void)setsockopt(fd, SOL_SOCKET, name, value, len);
 }
 
-/* Call before writing `len` bytes. The kernel's buffers count towards a container's memory, so while that is scarce,
- * output waits in the queue instead, where exceeded_total sees it. */
+/* Call before writing `len` bytes. The kernel's buffers count towards a container's memory, so this function
+ * shrinks the socket's send buffer while memory is scarce. Output then waits in the send queue instead, where
+ * exceeded_total counts it. */
 static void limit_socket(struct connection *c, size_t len)
 {
-    if (len >= READ_BYTES && headroom_of(c)->is_open) /* no worker reads it unless a heap grows */
+    /* Refresh the reading of the node's memory, because a worker does that only when its heap grows. */
+    if (len >= READ_BYTES && headroom_of(c)->is_open)
         (void)headroom_read(headroom_of(c));
 
     if (!c->has_small_socket && serve_must_save_memory(c->options, headroom_of(c))) {
@@ -127,8 +131,9 @@ static struct section *leave_section(const struct connection *c)
     return section;
 }
 
-/* Lets a plain socket take what it accepts now. A failure needs no handling: read_piece and the write of its
- * piece then either do the work, or fail too. */
+/* On a plain socket, sends as much of the file as the socket accepts at once. A failure needs no handling
+ * here: the caller continues with read_piece, and that read or the following write fails too if the problem
+ * persists. */
 static void send_file_now(struct connection *c, const struct sendq_file *file)
 {
     int socket;
@@ -149,9 +154,9 @@ static void send_file_now(struct connection *c, const struct sendq_file *file)
         note_sent(c);
 }
 
-/* Reads the next piece of the file into the queue. It is written like any other output, so the timeout, the
- * limits and TLS apply, and the end of that write resumes the file. If the file has shrunk, the connection is
- * closed, and the client sees an incomplete response. */
+/* Reads the next piece of the file into the queue. The piece is written like any other output, so the
+ * timeout, the limits and TLS apply, and the end of that write resumes the file. If the file has shrunk, the
+ * connection is closed, and the client sees an incomplete response. */
 static void read_piece(struct connection *c, const struct sendq_file *file)
 {
     struct buf piece = {};
@@ -243,7 +248,8 @@ static void send_waiting(struct connection *c, bool has_grown)
     const char *why = has_grown && c->phase != PHASE_CUT ? exceeded_total(c) : NULL;
     if (why) {
         connection_log_limit(c, TOPIC_UNSENT_TOTAL, why);
-        if (c->has_small_socket) /* a reset also frees what the kernel holds */
+        /* Close with a TCP reset, which also frees the output in the kernel's buffer. */
+        if (c->has_small_socket)
             set_socket_option(c, SO_LINGER, &(struct linger){.l_onoff = 1}, sizeof(struct linger));
         enter_phase(c, PHASE_CUT);
     }
@@ -369,8 +375,9 @@ void output_check(struct connection *c, int err)
         output_send(c);
     if (has_too_much_output(c)) {
         connection_log_limit(c, TOPIC_UNSENT, "the connection's unsent output exceeds max_unsent_bytes");
-        /* Pipelined responses pile up behind a file, however fast the client reads. The queued ones are still
-         * sent, so that a client that repeats its unanswered requests makes progress. */
+        /* Pipelined responses accumulate after a file, however fast the client reads. In that case the queued
+         * responses are still sent before the connection closes, so that a client that repeats its unanswered
+         * requests makes progress. */
         enter_phase(c, c->sendq.file ? PHASE_CLOSING : PHASE_CUT);
     }
 

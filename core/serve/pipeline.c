@@ -16,7 +16,7 @@
 
 #define KEEPALIVE_S 60u
 #define REPLY_BYTES 512u   /* initial size of the output buffer */
-#define TAKEN_BYTES 16384u /* a request of this size is not copied into its message */
+#define TAKEN_BYTES 16384u /* from this size on, a request's buffer becomes its message, uncopied */
 
 /* --- requests --- */
 
@@ -24,7 +24,8 @@ static struct msg *new_call(struct thread *t, struct buf *block)
 {
     size_t len = block->len - VALUE_OFFSET;
     if (len >= TAKEN_BYTES) {
-        uint8_t *fitted = mem_realloc(block->data, block->len); /* the limits count no unused capacity */
+        /* Shrink the buffer, because the limits do not count unused capacity. */
+        uint8_t *fitted = mem_realloc(block->data, block->len);
         block->data = fitted ? fitted : block->data;
         return msg_new_within(MSG_CALL, block, block->data + VALUE_OFFSET, len);
     }

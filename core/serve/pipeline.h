@@ -11,8 +11,8 @@
 #define VALUE_OFFSET sizeof(struct msg) /* leaves room for the header of a message before a value */
 
 /* Numbers a request, and sends it to the handler. If `parsed` has an error, that becomes the reply, and
- * `block` may be NULL. Otherwise the request's value begins at VALUE_OFFSET in `block`. A large block is taken,
- * and becomes the message. */
+ * `block` may be NULL. Otherwise the request's value begins at VALUE_OFFSET in `block`. If the block is
+ * large, this function takes its memory and uses it as the message. */
 void pipeline_call(struct connection *c, struct buf *block, const struct parsed *parsed);
 /* Replies may arrive in any order and from any process, but are written in request order. Takes ownership of
  * the message. */

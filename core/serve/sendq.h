@@ -9,8 +9,8 @@
  * two such pushes becomes one private part. A long string at the end of a reply, the *tail*, becomes a chunk
  * too, and stays in its message.
  *
- * One part may be a range of a file, which takes no memory. The parts behind it are *blocked*: they count as
- * waiting, but are neither listed nor pinned until the file has been sent.
+ * One part may be a range of a file, which takes no memory. The parts after that range are *blocked*: they
+ * count as waiting, but are neither listed nor pinned until the file has been sent.
  *
  * A part is at first waiting. It is then either consumed by a write that succeeds at once, or pinned for an
  * asynchronous write. A pinned part is neither moved nor freed until sendq_release_pinned. */
@@ -68,15 +68,17 @@ int sendq_add(struct sendq *q, struct buf *out, size_t sent);
  * empty. May take the message, even if it fails. */
 int sendq_add_tail(struct sendq *q, struct msg **take, const char *bytes, size_t len, size_t sent);
 
-/* Adds a range of a file, which is not empty. The queue must not have one yet. Takes the descriptor, even if it fails. */
+/* Adds a range of a file. The range must not be empty, and the queue must not contain a file yet. Takes
+ * ownership of the descriptor, even on failure. */
 int sendq_add_file(struct sendq *q, struct sendq_file file);
 
 /* Returns the file if it is the first waiting part, and otherwise NULL. */
 const struct sendq_file *sendq_next_file(const struct sendq *q);
-/* Removes `len` bytes that have been sent from the start of that file's range, and closes the file at its end. */
+/* Removes `len` bytes, which have been sent, from the start of the file's range. Closes the file if the range
+ * is then empty. */
 void sendq_consume_file(struct sendq *q, size_t len);
-/* Like sendq_consume_file, for bytes that have only been read. On success, their buffer becomes a part before
- * the file. */
+/* Like sendq_consume_file, for bytes that have been read into `take` but not yet sent. On success, that
+ * buffer becomes a part of the queue, just before the file. */
 int sendq_add_piece(struct sendq *q, struct buf *take);
 
 /* Stores the waiting parts that are not blocked in `out`, which must have room for `waiting_count` elements.

@@ -50,7 +50,8 @@ void build_uint64(struct build *b, uint64_t v); /* boxed */
 /* Appends bytes that already encode exactly one value. */
 void build_raw(struct build *b, const uint8_t *data, size_t len);
 
-/* Writes a map's key. It is inline, so that the compiler measures a constant key. */
+/* Writes a map's key. The function is inline, so that the length of a constant key is computed at compile
+ * time. */
 static inline void build_key(struct build *b, const char *key)
 {
     build_string(b, key, strlen(key));

@@ -21,8 +21,9 @@ static bool has_host(const char *hosts, const char *text, size_t len)
     return memmem(hosts, strlen(hosts), slash, (size_t)(dot + 1 - slash)) != NULL;
 }
 
-/* A pid or a ref is encoded as a plain string if its host is unknown, as it is after a restart. A digest is
- * saved, so it must not depend on that: the syntax of the text decides its type. */
+/* A pid or a ref is encoded as a plain string if its host is unknown, as it is after a restart. Digests are
+ * saved, so they must not depend on which hosts are known. The syntax of the text therefore decides its
+ * type. */
 static enum term_type type_of_text(const struct value *v, const struct digest_options *o)
 {
     const char *text = v->as.str.bytes;

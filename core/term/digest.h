@@ -13,12 +13,12 @@
  * keys 1..n, and a string with the syntax of a pid or a ref has the digest of that pid or ref. */
 uint64_t digest_of(const uint8_t *data, size_t len);
 
-/* The last two options give the digests in the stores of 1.2.0 and earlier, which hashed a pid or a ref as a
- * string if its host was unknown. */
+/* `is_as_encoded` and `known_hosts` reproduce the digests in stores that were written by 1.2.0 and earlier.
+ * Those versions hashed a pid or a ref as a string if its host was unknown. */
 struct digest_options {
     bool is_saved;      /* ignore what a store does not preserve: the sign of zero, and the bits of a NaN */
     bool is_as_encoded; /* only the hosts that the encoder knew count as known */
-    const char *known_hosts; /* unless NULL, only these count as known; each is written as "/ID." */
+    const char *known_hosts; /* unless NULL, only these hosts count as known; each is written as "/ID." */
 };
 
 /* Like digest_of, with options. */

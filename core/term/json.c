@@ -86,8 +86,8 @@ static char *prepare_string(char *at)
     }
 }
 
-/* False for a short text that has no escape, and too few brackets to pass a limit. A longer text probably has
- * many brackets, so they are not counted. */
+/* Returns false if the text is short, has no escape, and has too few brackets to exceed a limit. A longer
+ * text probably has many brackets, so it is always prepared without counting them. */
 static bool needs_preparing(const struct reader *r, const char *text, size_t len)
 {
     if (len > SHORT_TEXT || memchr(text, '\\', len))
@@ -338,8 +338,8 @@ static inline const char *copy_valid(struct buf *out, const char *s, const char 
     return s;
 }
 
-/* Writes the rest of a string, and leaves room for the closing quote. A long one is checked as a whole, which is
- * much faster than checking each character. */
+/* Writes the rest of a string, and leaves room for the closing quote. A long string is validated as UTF-8 in
+ * one pass, which is much faster than checking each character. */
 static __attribute__((noinline)) int write_rest(struct buf *out, const char *s, const char *end)
 {
     size_t len = (size_t)(end - s);
@@ -516,7 +516,8 @@ static int write_checked_key(struct buf *out, struct read *r, struct keys *keys,
     if (err || is_string(&key))
         return err ? err : json_write_string(out, key.as.str.bytes, key.as.str.len);
 
-    /* Strings cannot clash with each other, so most maps are never searched. */
+    /* String keys cannot clash with each other, so the search for a clash runs only at the first key of
+     * another type. Most maps have no such key. */
     err = keys->may_clash ? find_clash(keys->entries, keys->count, clash->key) : OK;
     keys->may_clash = false;
     if (err == ERR_EXIST && clash->uses_brackets) {

@@ -8,8 +8,9 @@
 #include "base/buf.h"
 #include "term/read.h"
 
-/* Sets the high bit of the first of the eight bytes at `s` that is not plain, and perhaps those of later bytes.
- * Returns 0 if all are plain. Each subtraction sets a high bit only if it borrows. */
+/* Examines the eight bytes at `s`, and returns 0 if all are plain. Otherwise the result has the high bit set
+ * in the first byte that is not plain, and perhaps in later bytes. For an ASCII byte, each subtraction sets
+ * the high bit only if it borrows. */
 static inline uint64_t json_plain_mark_others(const void *s)
 {
     const uint64_t ones = 0x0101010101010101u;

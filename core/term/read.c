@@ -216,7 +216,8 @@ static inline const uint8_t *parse(const uint8_t *p, const uint8_t *end, struct 
         v->as.integer = (int8_t)tag;
         return p;
     }
-    if (tag == 0xce) /* ids and counters are common, so they skip the call of `tagged` */
+    /* Ids and counters are common, so these two tags are handled without calling `tagged`. */
+    if (tag == 0xce)
         return unsigned_int(p, end, v, 4);
     if (tag == 0xcd)
         return unsigned_int(p, end, v, 2);

@@ -45,8 +45,9 @@ static inline bool read_is_empty_list(const uint8_t *at, const struct value *v)
     return v->type == TERM_ARRAY && v->as.count == 0 && *at != 0x90;
 }
 
-/* Reads the next value if it is an unsigned integer of 8, 16 or 32 bits, which is the usual form of a counter or an
- * id. It is a shortcut for loops: after false, use another function. */
+/* Reads the next value if it is an unsigned integer of 8, 16 or 32 bits, which is the usual form of a counter
+ * or an id. This is a fast path for loops. For any other value it returns false and consumes nothing, and the
+ * caller must use a general function. */
 static inline bool read_usual_uint(struct read *r, uint32_t *out)
 {
     const uint8_t *p = r->at;

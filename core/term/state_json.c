@@ -130,7 +130,7 @@ static int write_number(struct buf *out, double v)
 #define FALSE_TAG 0xc2
 #define TRUE_TAG  0xc3
 
-/* Like state_json_write, but a short string or a boolean costs no call. */
+/* Like state_json_write, but writes a short string or a boolean inline, without a function call. */
 static inline int write_item(struct buf *out, struct read *r)
 {
     if (json_plain_copy_short(out, r))
@@ -154,7 +154,8 @@ static int write_list(struct buf *out, struct read *r, uint32_t count)
 /* Writes the next key in quotes. Returns ERR_FORMAT, and changes nothing, if it is reserved or is not text. */
 static int write_key(struct buf *out, struct read *r)
 {
-    bool may_be_reserved = r->end - r->at > 1 && r->at[1] == '$'; /* a short string follows its tag */
+    /* A short string has a tag of one byte, so at[1] is its first character. */
+    bool may_be_reserved = r->end - r->at > 1 && r->at[1] == '$';
     if (!may_be_reserved && json_plain_copy_short(out, r))
         return OK;
 

@@ -242,7 +242,7 @@ static void put_bytes(struct out *o, const char *s, size_t len)
     o->len += len;
 }
 
-/* The output is a C string, which a zero byte would end. */
+/* The output is a C string, so each zero byte is replaced by UTF8_NUL_SYMBOL. */
 static void put(struct out *o, const char *s, size_t len)
 {
     const char *zero;
@@ -484,8 +484,8 @@ static bool is_secret(enum redaction redaction, const char *key, size_t len)
     return redaction == REDACT_PARAMETERS ? secret_is_parameter(key, len) : secret_is_field(key, len);
 }
 
-/* True for the field `raw_query` of an HTTP request. The field `query` shows the same parameters, and only
- * there is it certain where a credential ends. */
+/* True for the field `raw_query` of an HTTP request. That field is redacted as a whole, because the end of a
+ * credential is uncertain in the raw text. The field `query` shows the same parameters, already parsed. */
 static bool is_raw_query(const char *key, size_t len, struct read map)
 {
     struct read query;

@@ -89,8 +89,8 @@ static bool is_near_limit(const struct vm *vm)
     return h->used > near || atomic_load_explicit(&vm->thread->lua_live_bytes, memory_order_relaxed) > near;
 }
 
-/* While the heap or its node is near the limit, collects garbage from time to time, one step in each call, to learn
- * how much of it is live. Returns the time at which the next call is due. */
+/* While the heap or its node is near the limit, collects garbage from time to time, one step in each call, to
+ * learn how much of the heap is live. Returns the time at which the next call is due. */
 static uint64_t measure_live_heap(struct vm *vm)
 {
     struct memory *h = &vm->memory;
@@ -101,7 +101,8 @@ static uint64_t measure_live_heap(struct vm *vm)
         if (!is_urgent && vm->thread->now_ns < h->measure_ns)
             return h->measure_ns;
 
-        /* A turn that runs during this collection may drop objects that have been marked, and so needs another. */
+        /* A turn that runs during this collection may drop objects that are already marked, and then another
+         * collection is needed. The turns are therefore counted from the start of the collection. */
         h->collected_turns = worker_of_thread(vm->thread)->turns;
         h->measured_bytes = h->used;
         /* A cycle that has already begun may have marked objects that are garbage by now. */
@@ -119,7 +120,9 @@ uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
 {
     budget_release_claim(&vm->memory);
     uint64_t due_ns = measure_live_heap(vm);
-    if (vm->memory.cycles_left == 0) /* otherwise the turn's large blocks are about to be freed */
+    /* While a collection is in progress, the turn's large blocks are about to be freed, so other workers keep
+     * waiting for that memory. */
+    if (vm->memory.cycles_left == 0)
         budget_end_turn(&vm->memory);
     return due_ns != TIME_FOREVER ? due_ns : collect_when_idle(vm, idle_since_ns);
 }
@@ -448,7 +451,8 @@ static void limit_memory(struct vm *vm)
     if (!w->is_protected && h->soft == SIZE_MAX && w->sched->headroom.is_open)
         budget_follow_node(h, w);
 
-    /* Free blocks count as the node's memory, although they belong to no heap. */
+    /* The pack's free blocks count towards the node's memory, although they are not part of any Lua heap.
+     * They are therefore limited to a part of the worker's share. */
     pack_set_limit(&vm->pack, h->worker ? h->share / 4 : h->soft);
 }
 

@@ -53,7 +53,7 @@ static tvalue list(struct decoder *d, uint32_t count, bool marked, int depth)
     check_count(d, count, 1);
     GCtab *t = lj_tab_new_ah(d->L, (int32_t)count, 0);
     TValue *array = tvref(t->array);
-    struct read r = d->r; /* a copy can stay in registers */
+    struct read r = d->r; /* the compiler can keep a local copy in registers */
     for (uint32_t i = 1, n; i <= count; i++) {
         if (read_usual_uint(&r, &n)) {
             array[i].u64 = tvalue_of_number(n);
@@ -466,7 +466,8 @@ bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
     return true;
 }
 
-/* The turn may go on for long, and other workers would count the claim on top of the decoded value. */
+/* Ends the claim (hooks/budget.h) as soon as the value is decoded. The turn may continue for a long time,
+ * during which other workers would count both the claim and the decoded value. */
 static inline void end_claim(struct vm *vm)
 {
     if (vm->memory.claimed)

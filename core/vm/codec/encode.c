@@ -404,14 +404,15 @@ static void map(struct encoder *e, uint32_t count, struct level *here)
         put(e->out->data + head, e->out->data[head], written, count > UINT16_MAX ? 4 : 2);
 }
 
-/* Writes the elements from `i` on while they are whole numbers of 32 bits without a sign, and returns the index at
- * which it has stopped. This loop makes no call, so the position stays in a register. */
+/* Writes the elements from index `i` on, as long as they are unsigned 32-bit integers. Returns the index of
+ * the first element that was not written. The loop calls no function, so the output position stays in a
+ * register. */
 static inline uint32_t unsigned_run(struct encoder *e, const GCtab *t, uint32_t i, uint32_t count)
 {
     const TValue *array = tab_array(t);
     uint8_t *at = e->at, *end = e->end;
     for (uint32_t stop = count < t->asize ? count + 1 : t->asize; i < stop && end - at >= MAX_NUMBER; i++) {
-        /* The addition moves the whole part of such a number into the low bits. */
+        /* Adding 2^52 moves the integer part of such a number into the low bits of the double. */
         uint32_t n = (uint32_t)tvalue_of_number(array[i].n + 0x1p52);
         if (tvalue_of_number(n) != array[i].u64)
             break;

@@ -106,7 +106,8 @@ GCtab *table_copy_within(lua_State *L, const GCtab *t, uint32_t bytes)
 
 bool table_copy(lua_State *L, int idx)
 {
-    /* memory_admit accepts any value of this size (budget_modest_bytes), and may have to judge a larger one. */
+    /* The copy is limited to a size that memory_admit always accepts (budget_modest_bytes). A larger value is
+     * encoded instead, so that memory_admit can check it. */
     struct copying c = {L, COPY_BYTES, (int64_t)(vm_state(L)->memory.small / 2)};
     lj_gc_check(L);
 

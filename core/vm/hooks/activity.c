@@ -305,7 +305,8 @@ static void build_wait(struct build *b, const struct nodes *nodes, const struct 
     build_kbool(b, "calls_address", is_calling(co) && co->calls_address);
 }
 
-/* A pause has fields of its own, because an older node cannot describe a new value of `waits_for`. */
+/* A pause is reported in separate fields, because a node with an older version could not describe a new value
+ * of `waits_for`. */
 static void build_pause(struct build *b, struct rt *rt, const struct co *co)
 {
     static const char *const kinds[] = {NULL, "local", "remote", "router"};

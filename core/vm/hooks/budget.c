@@ -35,17 +35,18 @@ static void set_claim(struct memory *h, size_t bytes)
         return;
 
     h->claimed = bytes;
-    /* seq_cst: pairs with the load in announced_by_others, so that of two states that claim at once, one sees both. */
+    /* seq_cst: pairs with the load in announced_by_others, so that if two Lua states claim at the same time,
+     * at least one of them sees the other's claim. */
     atomic_store_explicit(&h->worker->announcement.claimed_bytes, bytes, memory_order_seq_cst);
 }
 
 struct announced {
     size_t claimed;
-    size_t expected; /* by the turns that are ahead of this state's */
+    size_t expected; /* the bytes expected by the turns whose tickets are earlier than ours */
 };
 
-/* Each turn counts as expecting at most `most` bytes. A lost worker is replaced in the scheduler's list, which ends
- * whatever it has announced. */
+/* Sums up the announcements of the other workers. The expected bytes of each turn are capped at `most`. A
+ * lost worker is replaced in the scheduler's list, so its announcement stops counting. */
 static struct announced announced_by_others(const struct memory *h, size_t most)
 {
     struct sched *s = h->worker->sched;
@@ -91,7 +92,8 @@ void budget_release_claim(struct memory *h)
 
 static bool has_room(const struct memory *h, size_t bytes)
 {
-    /* The guess about a larger turn must not delay a block that each of these turns could take at once. */
+    /* The estimate of each earlier turn is capped at our own size. Otherwise the estimate for one much larger
+     * turn would delay us, even if the node had room for every waiting turn to allocate a block like ours. */
     struct announced others = announced_by_others(h, bytes);
     if (others.expected == 0) /* waiting would free nothing */
         return true;
@@ -107,14 +109,14 @@ static void renew_announcement(struct worker *w)
     atomic_store_explicit(&w->announcement.until_ns, until_ns, memory_order_seq_cst);
 }
 
-/* A turn waits only for those with earlier tickets, so no two wait for each other, and none starves. Unlike a claim,
- * the size is only a guess, so it lowers no other state's limit. */
+/* A turn waits only for turns with earlier tickets, so there is neither a deadlock nor starvation. Unlike a
+ * claim, the announced size is only an estimate, so it does not lower the limits of other Lua states. */
 void budget_await_room(struct memory *h, size_t growth)
 {
     if (!h->worker || h->has_large_block || h->claimed || growth < larger(h->step, LARGE_LEAST_BYTES))
         return;
 
-    /* seq_cst: pairs with announced_by_others. Whoever draws a later ticket sees the size. */
+    /* seq_cst: pairs with announced_by_others. A worker that takes a later ticket sees our expected size. */
     struct worker *w = h->worker;
     h->has_large_block = true;
     renew_announcement(w);
@@ -153,8 +155,9 @@ void budget_end_turn(struct memory *h)
 
 /* --- following the node --- */
 
-/* Memory that this state has freed may stay resident, and is then reused at no cost. So a well-filled node lowers
- * the limit only by as much as it has grown, unless it is growing into its reserve. */
+/* Memory that this state has freed may stay resident, and is then reused at no cost. On a well-filled node,
+ * the limit therefore falls only by as much as the node's usage has grown since the last reading. That
+ * exception does not apply while the usage is growing into the node's reserve. */
 static size_t soft_limit(const struct memory *h, size_t node_bytes)
 {
     size_t growth = minus(node_bytes, h->node_bytes);
@@ -194,9 +197,9 @@ void budget_update_after_collection(struct memory *h, size_t before)
     if (!h->worker)
         return;
 
-    if (before >
-        h->scale /
-            RESERVE_PART) /* this visits every thread's free blocks, which a small heap cannot afford */
+    /* mem_give_back walks the free blocks of every thread, which is too slow to do after each collection of a
+     * small heap. */
+    if (before > h->scale / RESERVE_PART)
         mem_give_back();
     headroom_forget(&h->worker->sched->headroom);
     budget_update(h);

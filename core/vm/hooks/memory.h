@@ -46,7 +46,7 @@ bool memory_refuses_client(lua_State *L, struct vm *vm, const struct msg *m);
 #define MEMORY_CHECKED_LEN 1024u /* a shorter term is always decoded */
 #define MEMORY_REFUSAL     "the decoded value would not fit into worker_memory_mb or the free memory"
 
-/* Like budget_end_turn, but first collects the turn's large blocks if they are needed. */
+/* Like budget_end_turn, but first collects the turn's large blocks if other workers may need the memory. */
 __attribute__((cold)) void memory_end_turn(lua_State *L, struct vm *vm);
 /* The rest of memory_admit. Not inlined, so that short messages do not pay for its stack frame. */
 __attribute__((cold, noinline)) int memory_admit_large(lua_State *L, struct vm *vm, const uint8_t *data,

@@ -131,7 +131,8 @@ static void print_message(const struct co *co, char *out, size_t cap)
         term_print_redacted(m->data, m->len, out, cap);
 }
 
-/* Writes the fields that all samples have, up to the key of the stack. The message must follow the stack. */
+/* Writes the fields that all samples have, up to the key of the stack. The caller must then write the stack,
+ * followed by the field `message`. */
 static void begin_sample(struct build *b, const struct vm *vm, const struct proc *p, const char *child,
                          const char *behavior, unsigned periods)
 {
@@ -155,7 +156,7 @@ static void finish_sample(struct build *b, struct vm *vm, const char *message)
         return;
 
     m->to = to;
-    (void)proc_send(vm->thread, &m); /* a full mailbox loses the sample */
+    (void)proc_send(vm->thread, &m); /* the sample is dropped if the mailbox is full */
     msg_free(m);
 }
 
@@ -285,7 +286,8 @@ static int profile(lua_State *L)
     /* seq_cst: pairs with receiver_of. */
     atomic_store_explicit(&shared->profiler.receiver, table_key(vm_self(L)->pid), memory_order_seq_cst);
 
-    /* seq_cst: these loads pair with carrier_new and carrier_begin. A thread that they miss finds the receiver. */
+    /* seq_cst: these loads pair with carrier_new and carrier_begin. A thread that this loop misses sees the
+     * new receiver, and starts its own timer. */
     const struct carrier *c = atomic_load_explicit(&shared->sched->carriers, memory_order_seq_cst);
     for (; c; c = c->next)
         missed += atomic_load_explicit(&c->is_alive, memory_order_seq_cst) && !set_timer(c, PERIOD_NS);

@@ -100,7 +100,8 @@ static int http_respond(lua_State *L)
 /* Opens the regular file at `path`, whose components from `name` on must not be symbolic links. Returns -1 for
  * anything else. Overwrites the slashes of `name`.
  *
- * openat2 could do this in one call, but an older filter of system calls may answer it by killing the node. */
+ * openat2 could do this in one call, but an older seccomp filter may kill the node for using that system
+ * call. */
 static int open_without_links(const char *path, char *name, struct stat *status)
 {
     int folder = AT_FDCWD, fd = -1;
@@ -112,7 +113,8 @@ static int open_without_links(const char *path, char *name, struct stat *status)
         folder = inner;
     }
 
-    /* Opening a FIFO or a device has effects, so the type is checked before, and again afterwards. */
+    /* Opening a FIFO or a device has side effects, so the file's type is checked before the open, and again
+     * afterwards. */
     if (folder != -1 && fstatat(folder, path, status, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(status->st_mode))
         fd = openat(folder, path, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_NOCTTY | O_CLOEXEC);
     if (folder >= 0)

@@ -13,7 +13,8 @@
 
 #define MAX_FIELDS 32
 
-/* Returns a string on the stack as a C string. A zero byte would end that, so it is replaced. */
+/* Returns the Lua string at `index` as a C string. Each zero byte is replaced by UTF8_NUL_SYMBOL, because it
+ * would end the C string. */
 static const char *check_text(lua_State *L, int index)
 {
     size_t len;

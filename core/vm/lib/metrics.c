@@ -92,7 +92,8 @@ static void build_series(void *b, const struct metric *m, const struct series *s
         build_number(b, metrics_get(s, cell));
 }
 
-/* The series are encoded first, because Lua may raise an error, and so must not run under the lock. */
+/* The series are encoded under the lock, and converted to Lua values afterwards. Lua may raise an error, so
+ * it must not run under the lock. */
 static void push_series(lua_State *L, struct metric *m)
 {
     struct build b;

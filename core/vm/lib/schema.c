@@ -11,7 +11,7 @@
 
 #define MAX_INTEGER  9007199254740991.0 /* larger integers may have been rounded (RFC 7493, section 2.2) */
 #define MAX_ID_BYTES 255u               /* as in is_id of runtime/path.lua */
-#define SHORT_STRING 64u                /* utf8_count is faster than is_ascii for a longer one */
+#define SHORT_STRING 64u                /* for a longer string, utf8_count is faster than is_ascii */
 
 /* JSON's types. A value is never of the kind INTEGER, which only a rule can name. */
 enum kind { ARRAY, BOOLEAN, INTEGER, NONE, NUMBER, OBJECT, STRING, FOREIGN };
@@ -192,7 +192,7 @@ static const char *table_fault(struct check *c, const struct rule *r, const GCta
     return kind == ARRAY ? array_fault(c, r, t, count) : object_fault(c, r, t);
 }
 
-/* This is inlined into the loops over a table, so that only a table costs a call. */
+/* This is inlined into the loops over a table, so that only a nested table needs a function call. */
 static inline const char *value_fault(struct check *c, tvalue rule, tvalue v)
 {
     if (tvalue_type(rule) != T_TABLE)

@@ -145,7 +145,9 @@ static void push_row(lua_State *L, const struct sqlite *lib, void *statement)
         } else if (type == SQLITE_INTEGER) {
             lua_pushnumber(L, lib->value_double(value));
         } else {
-            const char *bytes = lib->value_blob(value); /* before its length, which it may change */
+            /* Call value_blob before value_bytes, because it may convert the value, and so change the
+             * length. */
+            const char *bytes = lib->value_blob(value);
             lua_pushlstring(L, bytes ? bytes : "", (size_t)lib->value_bytes(value));
         }
         lua_rawset(L, -3);
@@ -172,8 +174,8 @@ static int rows(lua_State *L)
     return 2;
 }
 
-/* next_row(statement, names, ...) -> SQLite's result code, and the next row if there is one. Only the first
- * call has parameters, which its caller must keep alive until it has called `finish`. */
+/* next_row(statement, names, ...) -> SQLite's result code, and the next row if there is one. Pass the
+ * statement's parameters only in the first call, and keep them alive until `finish` has been called. */
 static int next_row(lua_State *L)
 {
     const struct sqlite *lib = sqlite_of(L);

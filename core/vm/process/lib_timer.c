@@ -200,8 +200,8 @@ static void sweep(struct vm *vm, const struct send_timer *added)
     }
 }
 
-/* The handle of a timer is a ref (see gets_ref) or, because that is cheaper, the timer's number. Each Lua state has
- * a series of its own, so a handle of another worker finds no timer. */
+/* The handle of a timer is a ref (see gets_ref) or, because that is cheaper, the timer's number. Each Lua
+ * state counts these numbers from its own origin, so a handle from another worker matches no timer here. */
 static uint64_t next_handle(struct vm *vm)
 {
     if (!vm->last_timer)
@@ -209,7 +209,8 @@ static uint64_t next_handle(struct vm *vm)
     return ++vm->last_timer;
 }
 
-/* The state of such a process may be saved or moved to a node of 1.2, which accepts only a ref as a handle. */
+/* True if the process gets refs as timer handles. The state of such a process may be saved, or moved to a
+ * node that runs version 1.2, which accepts only a ref as a handle. */
 static bool gets_ref(const struct proc *p)
 {
     return (p->flags & PROC_DURABLE) || (p->role & ROLE_GUARDED);
@@ -306,7 +307,8 @@ static struct send_timer *find_timer(lua_State *L, struct vm *vm)
     if (!vm_to_ref(L, 1, &ref))
         vm_raise_argument(L, "timer", "a timer returned by send_after or send_interval", 1);
 
-    /* A saved ref may be that of another host or an earlier run, whose numbers also began at 1. */
+    /* A saved ref may come from another host or from an earlier run. Ref numbers begin at 1 in every run, so
+     * the ref's node must be checked too. */
     return nodes_is_self(&vm->shared->rt->nodes, ref.owner.node) ? map_get(&vm->timers, ref.num) : nullptr;
 }
 

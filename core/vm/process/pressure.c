@@ -112,9 +112,11 @@ static struct busy examine_for(const struct vm *vm, const struct co *co, const s
 {
     struct busy busy = examine(vm, pause);
 
-    /* A start that timed out would be repeated, and would send everything again. A stop would miss its last save. */
+    /* A process that is starting or stopping avoids pauses. A start that timed out would be repeated, and
+     * would send all its messages again. A stop that timed out would miss its last save. */
     bool is_in_a_hurry = co->phase == PHASE_INIT || pressure_has_deadline(co->proc);
-    /* A supervisor may be waiting for this start or this stop before it starts the name's next owner. */
+    /* Such a process never pauses for a vacant name, because a supervisor may be waiting for this start or
+     * stop before it starts the name's next owner. */
     bool is_vacancy = pause->kind == PAUSE_LOCAL && pid_is_none(busy.receiver);
 
     if ((is_in_a_hurry && (!busy.is_nearly_full || is_vacancy)) || waits_for_sender(vm, busy, co))
@@ -131,8 +133,9 @@ static void wait_for_check(struct vm *vm, struct co *co, struct pid receiver, ui
     const struct slot *slot = co->pause.kind == PAUSE_LOCAL ? table_slot(table, receiver.slot) : NULL;
     table_set_awaited(co->proc->slot, AWAITED_IN_PAUSE | (slot ? slot->index : 0));
 
-    /* A pause counts as progress, so that the sender's own senders do not take it for stuck, but only if the
-     * chain of waits can be followed to its end. Any cycle that is not recognised thus ends as stuck. */
+    /* A pause counts as progress, so that the processes that send to this sender do not consider it stuck.
+     * This applies only if the chain of waits can be followed to its end. The processes in an undetected
+     * cycle therefore count as stuck in the end, which breaks the cycle. */
     if (slot && table_follow_waits(table, slot, 0))
         table_count_progress(co->proc->slot);
 
@@ -147,10 +150,13 @@ static bool begin(struct vm *vm, struct pause pause)
     if (busy.length == 0 || process_rank(co->proc) >= RANK_SERVICE)
         return false;
 
-    /* Senders that only replaced what is taken would keep a mailbox nearly full, and the latest of them would get
-     * every free place. This sender therefore waits for one more. On another node that is always so, because the
-     * announced length lacks the sender's own message. The router has yet to count that message, and may pass it on
-     * at once, so its sender waits only for the queues to be as short as they were. */
+    /* The pause ends when the queue is shorter than `pause.length`. If each sender continued as soon as one
+     * message was taken, a nearly full mailbox would stay nearly full, and the latest sender would get every
+     * free place. A local sender therefore waits until one more message has been taken. A remote sender
+     * always does that, because the announced length does not include the sender's own message.
+     *
+     * The router has not counted the sender's message yet, and may forward it at once. A sender to the router
+     * therefore waits only until the router's queues are no longer than they were before. */
     pause.length = busy.length;
     if (pause.kind == PAUSE_LOCAL && busy.is_nearly_full)
         pause.length--;
@@ -210,8 +216,9 @@ static bool has_unread_messages(const struct vm *vm, struct pid pid)
     return slot && table_messages(slot) > 0;
 }
 
-/* A pause has no limit while the queue is nearly full: each sender that gives up adds a message, so many of them
- * would overflow it. That pause ends at the latest when the receiver is stuck. */
+/* A pause has no time limit while the queue is nearly full. Each sender that stopped pausing would add a
+ * message, so many senders would overflow the queue. Such a pause ends at the latest when the receiver counts
+ * as stuck. */
 static uint64_t longest_pause_ms(const struct co *co, bool is_nearly_full)
 {
     if (pressure_has_deadline(co->proc))
@@ -228,12 +235,12 @@ bool pressure_keeps_pausing(struct vm *vm, struct co *co)
     uint64_t paused_ns = env_now_ns(vm->shared->rt->env) - co->pause.began_ns;
     struct busy busy = examine_for(vm, co, &co->pause);
 
-    /* A sender waits only until the queue is shorter, and not for the whole backlog. The router's length is out of
-     * date until it has read its mailbox. */
+    /* A sender waits only until the queue is shorter, and not for the whole backlog. The length of the
+     * router's queues is out of date until the router has read its mailbox. */
     bool is_shorter = busy.length < co->pause.length &&
                       !(co->pause.kind == PAUSE_ROUTER && has_unread_messages(vm, vm->router));
     if (busy.length > 0 && is_shorter)
-        table_count_progress(co->proc->slot); /* the sender is as alive as its receiver */
+        table_count_progress(co->proc->slot); /* the receiver's progress counts for the sender too */
 
     if (busy.length == 0 || is_shorter ||
         paused_ns / NS_PER_MS >= longest_pause_ms(co, busy.is_nearly_full)) {

@@ -45,9 +45,9 @@ static inline bool pressure_has_busy_remote(const struct vm *vm)
     return atomic_load_explicit(&vm->shared->rt->busy_remote_count, memory_order_relaxed) > 0;
 }
 
-/* Call after a send or a cast to `name`, or to `to` if that is NULL, where Lua can yield. `name_id` comes from the
- * message. If the sender must pause, begins that wait and returns true. The calling C function must then return
- * wait_park to Lua. */
+/* Call after a send or a cast, at a point where Lua can yield. The destination is `name`, or `to` if `name`
+ * is NULL. `name_id` comes from the message. If the sender must pause, begins that wait and returns true. The
+ * calling C function must then return wait_park to Lua. */
 bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest *name, uint32_t name_id);
 
 /* Like busy_examine, for a process on any node. */

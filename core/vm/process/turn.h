@@ -12,7 +12,8 @@
  * lua/dozor/boot/boot.lua. */
 int turn_next(lua_State *L);
 /* Returns the process `to` if the running process may call it directly, otherwise NULL. A direct call
- * requires that `to` is idle and on this worker, and, once a time slice is used up, that the inbox is empty. */
+ * requires that `to` is idle and on this worker. Once the caller's time slice is used up, the worker's inbox
+ * must also be empty. */
 struct proc *turn_idle(struct vm *vm, struct pid to);
 /* Pushes the value at idx for use by another process in the same Lua state. A scalar is pushed unchanged, and
  * a table is copied. Returns false if the value must be encoded instead. */
@@ -22,7 +23,8 @@ bool turn_takes_shared(const struct proc *p);
 /* Runs the idle process's handler for this CALL immediately, nested in the caller's turn. If `shared` is
  * true, the original request is at idx, and a copy is popped from the caller's stack. Otherwise the request
  * is in the message. Returns true if the caller's wait is over. Returns false if the caller's turn has ended
- * and the caller must be suspended, which may be so even if it has its reply. Takes ownership of the message. */
+ * and the caller must be suspended, which can happen even if the reply has already arrived. Takes ownership
+ * of the message. */
 bool turn_call_direct(struct vm *vm, struct proc *idle, struct msg *call, bool shared, int idx);
 /* True if a process that was just spawned may start immediately, nested in the running process's turn. */
 bool turn_may_start(const struct vm *vm);

@@ -43,7 +43,7 @@ struct behaviors {
     pthread_mutex_t lock;
     struct smap by_name;           /* name -> struct behavior; entries are never removed */
     struct smap dirs;              /* the directories, in search order */
-    struct smap stubbed;           /* the set of names of behaviors_set_stubbed */
+    struct smap stubbed;           /* the set of stubbed names; see behaviors_set_stubbed */
     struct smap settings;          /* name -> struct setting; entries are never removed */
     struct list settings_in_order; /* by ascending number */
     struct map settings_by_number; /* only speeds up a search, so an entry may be missing */
@@ -63,8 +63,8 @@ void behaviors_fini(struct behaviors *b);
 
 /* Adds a directory to the end of the search path. Built-in behaviours come last. */
 int behaviors_add_dir(struct behaviors *b, const char *dir);
-/* Records whether a test has replaced the C behaviour of this name, which need not exist yet. Lua then starts the
- * behaviour's processes. */
+/* Records whether a test has replaced the C behaviour of this name with a stub. The behaviour need not exist
+ * yet. The processes of a stubbed behaviour are started by Lua. */
 int behaviors_set_stubbed(struct behaviors *b, const char *name, size_t len, bool is_stubbed);
 bool behaviors_is_stubbed(struct behaviors *b, const char *name, size_t len);
 

@@ -1,6 +1,6 @@
-/* decoder.c - a plug-in with the behaviour "decoder", which receives the frames of a camera. A timer's descriptor
- * stands in for the camera, and its rate is the behaviour's argument. A call returns the number of frames since the
- * previous call. */
+/* decoder.c - a plug-in with the behaviour "decoder", which receives the frames of a camera. A timerfd
+ * simulates the camera, and the behaviour's argument is the frame rate. A call returns the number of frames
+ * since the previous call. */
 #define _POSIX_C_SOURCE 200809L
 #include <dozor.h>
 
@@ -51,7 +51,8 @@ static int decoder_init(dz_context *context, dz_reader *args, void **state)
     return err;
 }
 
-/* The camera is ready. A watch reports only once, so it is renewed. */
+/* Runs when the camera's descriptor is readable. A watch delivers only one message, so this callback renews
+ * the watch. */
 static int decoder_info(dz_context *context, void *state, dz_reader *message)
 {
     struct decoder *decoder = state;

@@ -22,7 +22,8 @@ int clock_gettime(clockid_t clock, struct timespec *t)
     return 0;
 }
 
-/* Slows down the nudge (core/sched/visit.h) like the clock, or it would interrupt most visits. */
+/* Slows down the nudge timer (core/sched/visit.h) by the same factor as the clock. Otherwise the nudge would
+ * interrupt most visits. */
 int timerfd_settime(int fd, int flags, const struct itimerspec *value, struct itimerspec *old)
 {
     long long ns = (value->it_value.tv_sec * NS_PER_S + value->it_value.tv_nsec) * SLOWDOWN;

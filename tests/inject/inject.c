@@ -21,7 +21,8 @@ struct point {
     int position;   /* in its bytecode */
 };
 
-/* Only one worker of a node is ever armed. That worker may change its thread, so this is not thread-local. */
+/* Only one worker of a node is ever armed. That worker may change its thread, so the injector is not
+ * thread-local. */
 static struct {
     enum fault fault;
     struct point target;

@@ -1,4 +1,5 @@
-/* native.c - the table's sender in C. A call is a list of destinations, each followed by a message to cast to it. */
+/* native.c - the sender written in C for the test matrix in cells.lua. A call contains a list of
+ * destinations, each followed by a message to cast to that destination. */
 #include "dozor.h"
 
 #include <stdio.h>
@@ -10,7 +11,7 @@ static int init(dz_context *context, dz_reader *args, void **state)
     return 0;
 }
 
-/* A full mailbox is no error here, because the table judges what arrives. */
+/* A full mailbox is not an error here, because judge.lua checks which messages have arrived. */
 static void cast_next(dz_context *context, dz_reader *list, dz_builder *value)
 {
     dz_process to;

@@ -75,7 +75,7 @@ static inline void hosted_stop_clock(struct hosted *f)
 {
     f->stopped_ns = env_now_ns(&f->real);
 
-    /* A spin would never end, and its thread would miss the events of its loop. */
+    /* With a stopped clock, an idle thread would spin forever, and would miss the events of its loop. */
     struct sched *s = &f->host->core.sched;
     s->options.spin_us = 0;
     for (uint32_t i = 0; i < atomic_load(&s->count); i++)

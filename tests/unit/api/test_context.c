@@ -243,7 +243,8 @@ static void saved_timer_of_an_earlier_host_cancels_nothing(void **state)
     hosted_teardown(state);
     setup(state);
 
-    /* The new host does the same as the old one, so a plain counter would give the same number. */
+    /* The new host repeats the steps of the old host, so a plain counter would give its timer the same
+     * number. */
     dz_process p = start_doer(*state);
     assert_int_equal(told(*state, p, "{ \"timer\", 3600000, \"never\" }"), 0);
     assert_true(last_timer < UINT64_C(1) << 53);

@@ -41,7 +41,7 @@ static void series_beyond_the_limit_are_refused_and_counted(void **state)
     metrics_fini(&all);
 }
 
-/* Children are the writers from FIRST_CHILD on, and end in that order. */
+/* The writers from FIRST_CHILD on represent children, which exit in the order of their numbers. */
 #define FIRST_CHILD 100u
 
 struct children {
@@ -123,7 +123,7 @@ static void a_full_metric_is_searched_again_only_after_an_exit(void **state)
     count_as(&c, 'b', 0, WRITER_OTHER);
     assert_int_equal(c.questions, 2);
 
-    /* A search that has ended all that it found is not repeated either. */
+    /* Nor is a search repeated after it has removed every abandoned series that it found. */
     c.exits++;
     count_as(&c, 'b', 0, FIRST_CHILD + 2);
     c.questions = 0;

@@ -1,4 +1,4 @@
-/* test_utf8.c - the check of long texts, compared with one that decodes each character. */
+/* test_utf8.c - compares the validation of long texts with a simple loop that decodes each character. */
 #include "check.h"
 
 #include <stdlib.h>

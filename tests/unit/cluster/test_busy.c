@@ -8,7 +8,7 @@
 #define HALF_FULL   (LIMIT / 2 + 1)
 #define NEARLY_FULL (LIMIT / 4 * 3 + 1)
 
-/* The mailbox of 'a' is filled by reservations alone. */
+/* The tests fill the mailbox of 'a' by reserving room in it, without sending any messages. */
 struct fixture {
     struct stepped_runtime runtime;
     struct actor *a;
@@ -46,8 +46,8 @@ static struct busy examine(struct fixture *s)
     return busy_examine(&s->runtime.rt, s->a->proc.pid, 0);
 }
 
-/* Lets `ms` pass, and then the receiver takes one message, which a sender replaces. Returns the length that the
- * sender saw just before the message was taken. */
+/* Advances the clock by `ms`. The receiver then takes one message, and a sender adds a new one. Returns the
+ * length that the sender saw just before the message was taken. */
 static uint32_t take_after(struct fixture *s, uint64_t ms)
 {
     stepped_pass_ms(&s->runtime, ms);

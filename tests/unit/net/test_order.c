@@ -172,7 +172,7 @@ static void a_session_may_end_while_a_message_waits(void **)
     queue(p, 2, by_receiver(7, NET_ALL_LANES), SMALL);
     for (int i = 0; i < 3; i++)
         assert_int_equal(carry(p), 1);
-    pair_delete(p); /* the leak checker sees whether the wait is freed */
+    pair_delete(p); /* the leak checker fails unless the struct order_wait is freed */
 }
 
 static uint32_t random_below(uint64_t *seed, uint32_t limit)
@@ -194,8 +194,8 @@ static void queue_random(struct pair *p, uint64_t *seed, unsigned receivers)
     queue(p, random_below(seed, FRAME_LANES), order, len);
 }
 
-/* Counts the frames that have passed each lane whose first message was free to go. A lane that does not wait
- * gets its turn within one round. */
+/* For each lane whose first message need not wait, counts the frames of other lanes that are sent before it.
+ * Such a lane must get its turn within one round. */
 static void carry_fairly(struct pair *p, unsigned passed[FRAME_LANES])
 {
     bool is_seen[FRAME_LANES] = {};

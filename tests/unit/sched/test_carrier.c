@@ -61,7 +61,7 @@ static void scheduler_without_threads_has_no_carriers(void **)
     world_stop(&world);
 }
 
-/* Fails while `count` is not 0. */
+/* Fails to start the worker while world.count is not 0. */
 static int start_unless_refused(void *ctx, struct worker *w)
 {
     struct world *world = ctx;

@@ -1,7 +1,8 @@
 /* test_visit.c - which thread runs a worker, and that no work is lost when that changes.
  *
- * Only the tests advance the scheduler's clock, so a round is brief however busy the machine is. The nudge follows
- * the real clock, and may prevent any single visit. A test therefore repeats a request until it has been a visit. */
+ * Only the tests advance the scheduler's clock, so a round is brief however busy the machine is. The nudge
+ * follows the real clock, and may prevent any single visit. A test therefore repeats a request until one of
+ * the requests causes a visit. */
 #include "sched/visit.h"
 
 #include <poll.h>
@@ -23,7 +24,7 @@ struct fixture {
     /* The current request: */
     uint32_t to;
     action *in_visit;         /* runs on `to`, but only if the request has caused a visit */
-    _Atomic int64_t visits;   /* the number of requests that have caused one */
+    _Atomic int64_t visits;   /* the number of requests that have caused a visit */
     _Atomic int64_t answers;  /* the number of requests and tasks that have arrived */
     _Atomic int64_t finished; /* the number of calls of `in_visit` that have returned, or of other events */
     _Atomic int64_t released; /* `block` returns once this is set */
@@ -68,7 +69,7 @@ static void count_event(struct thread *, void *fixture)
     atomic_fetch_add(&((struct fixture *)fixture)->finished, 1);
 }
 
-/* Posts a task that leads to one call of `answer`, and waits for that. */
+/* Posts a task that leads to one call of `answer`, and waits for that call. */
 static void run_on(struct fixture *f, uint32_t index, action *task)
 {
     int64_t before = atomic_load(&f->answers);
@@ -100,7 +101,7 @@ static void send_request(struct thread *t, void *fixture)
 /* Returns true if the request has caused a visit. */
 static bool request(struct fixture *f, uint32_t from, uint32_t to, action *in_visit)
 {
-    /* Otherwise the request could join a visit that is still in progress. */
+    /* Wait until both workers sleep. Otherwise the request could join a visit that is still in progress. */
     wait_until(atomic_load(&worker(f, to)->asleep) != AWAKE &&
                atomic_load(&worker(f, from)->asleep) != AWAKE);
 
@@ -193,7 +194,7 @@ static int start(void **state)
     f->world.env.now_ns = read_clock;
     f->world.env.ctx = f;
     for (uint32_t i = 0; i < THREADS; i++)
-        spin_init(&worker(f, i)->spin, 0); /* a spin would never end */
+        spin_init(&worker(f, i)->spin, 0); /* with this clock, a spin would never end */
     return sched_start(&f->world.sched);
 }
 
@@ -384,7 +385,8 @@ static void start_timer(struct thread *t, void *fixture)
 static void timer_of_a_visit_fires_and_is_not_rounded_up(void **state)
 {
     struct fixture *f = *state;
-    /* After an exchange, the visitor itself sleeps for the timer, and rounds as usual. */
+    /* Repeat until a sleep has the exact timeout. If the threads have exchanged their homes, the visitor
+     * itself sleeps until the timer is due, and its timeout is rounded as usual. */
     while (atomic_load(&exact_sleeps) == 0) {
         assert_true(atomic_load(&f->visits) < 1000);
         visit(f, A, B, start_timer);

@@ -118,7 +118,8 @@ static bool is_accepted(const struct serve_options *o, const char *text, size_t 
     return is_done && !frame.is_reply;
 }
 
-/* Fails if the request is accepted after `replaced` bytes at `at` have become `by`. */
+/* Replaces `replaced` bytes at offset `at` with the string `by`, and fails if the resulting request is
+ * accepted. */
 static void expect_refusal(const struct serve_options *o, const char *valid, size_t at, size_t replaced,
                            const char *by)
 {

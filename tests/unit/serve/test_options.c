@@ -65,7 +65,8 @@ static void only_its_connections_stop_a_server_from_accepting(void **)
     assert_true(serve_must_save_memory(&o, &node) && serve_lacks_memory(&o, &node, 1));
     assert_false(serve_must_not_accept(&o, &node));
 
-    o.refs = 1000; /* whose unread input could be all that the kernel holds */
+    /* With this many new connections, the kernel's buffers could consist entirely of their unread input. */
+    o.refs = 1000;
     assert_true(serve_must_not_accept(&o, &node));
     o.read_from = 1000;
     assert_false(serve_must_not_accept(&o, &node));

@@ -190,8 +190,8 @@ static void recreated_lua_state_works_like_the_first(void **state)
     machine_delete(m);
 }
 
-/* Returns the KiB by which the heap exceeds LuaJIT's own threshold, at most, while a process makes 15 MB of
- * garbage. The process runs `step` after every 4 KB. */
+/* Runs a process that makes 15 MB of garbage, and returns the largest amount, in KiB, by which the heap has
+ * exceeded LuaJIT's own threshold. The process runs `step` after every 4 KB. */
 static lua_Integer excess_kb(struct machine *m, const char *step)
 {
     char body[512];

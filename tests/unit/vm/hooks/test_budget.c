@@ -1,4 +1,4 @@
-/* A limit that follows the node, in a container of 1000 GiB whose use is made up. */
+/* Tests a limit that follows the node, in a fake container of 1000 GiB whose usage the tests set. */
 #include "vm/hooks/budget.h"
 
 #include "../../sched/cgroup_tree.h"
@@ -116,7 +116,7 @@ static void the_claim_of_a_replaced_worker_ends(void **)
     assert_int_equal(after, limit);
 }
 
-/* Advances by 100 ms with each reading. */
+/* A clock that advances by 100 ms each time it is read. */
 static uint64_t read_fast_clock(void *)
 {
     return machine->now_ns += 100000000;
@@ -130,10 +130,10 @@ static void a_large_block_waits_if_it_does_not_fit_beside_another(void **)
     assert_int_equal(first.worker->announcement.expected_bytes, GB(600));
     assert_int_equal(soft_limit(&second, 0, 100), SCALE - GB(100)); /* a guess lowers no limit */
 
-    machine->sched.options.workers = 16; /* those without a large block do not matter */
+    machine->sched.options.workers = 16; /* workers without a large block do not matter */
     budget_await_room(&second, GB(100));
     machine->sched.options.workers = MACHINE_WORKERS;
-    assert_true(machine->now_ns - began_ns < TURN_NS); /* both turns could take that much */
+    assert_true(machine->now_ns - began_ns < TURN_NS); /* the node has room for two such blocks */
 
     budget_end_turn(&second);
     budget_await_room(&second, GB(200));

@@ -1,4 +1,5 @@
-/* The walk of a survey, compared with the plain one. tests/spec/memory_spec.lua tests what the sizes cause. */
+/* Compares a survey's walk of the heap with the plain breadth-first walk. tests/spec/memory_spec.lua tests
+ * the actions that depend on the sizes. */
 #include "vm/hooks/weigh.h"
 
 #include "../machine.h"

@@ -83,7 +83,7 @@ describe("the alert rules", function()
   it("link each problem to a section that states its severity and its effect on readiness", function()
     local expected, found = {}, {}
     for _, check in ipairs(require("dozor.health.checks").ALL) do
-      expected[check.code] = (check.begins_as_info and "info, then " or "") .. check.severity .. (check.is_unready and ", unready" or "")
+      expected[check.code] = (check.begins_as_info and "info or " or "") .. check.severity .. (check.is_unready and ", unready" or "")
     end
     for code, label in read("docs/look-up/runbooks.md"):gmatch "\n### ([%l_]+)\n\n%*%*([^.]+)" do
       found[code] = label:lower()

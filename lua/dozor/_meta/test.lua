@@ -108,10 +108,10 @@ function test.http(handler) end
 ---table and is already loaded, the table is modified in place. If `module` is a behaviour's name, such as
 ---"postgres", the stub replaces the client functions that `dozor.behaviors.get` returns.
 ---
----A table with `init` replaces a C behaviour of that name as a whole, for the processes that start
----afterwards; this use is experimental. The stub's callbacks get the state that its `init` has returned, and
----that state is not saved. They do not run in the child's process, so `dozor.self()` and timers are not the
----child's.
+---If `module` names a C behaviour and the stub is a table with `init`, the stub replaces the whole behaviour
+---for the processes that start afterwards; this use is experimental. The stub's callbacks get the state that
+---its `init` has returned, and that state is not saved. The callbacks do not run in the child's process, so
+---`dozor.self()` and timers are not the child's.
 ---
 ---The stub's functions run on the test's node. A process that calls a stubbed function waits for the result.
 ---Arguments are copied like messages, so they cannot be functions. Results may contain functions, such as the

@@ -425,8 +425,9 @@ end
 
 local has_checked_capacities = false
 
---- Checks the nodes' capacities when the first child has a weight. Without weights, `capacity` is an
---- attribute like any other. Also warns of a weight that none of the child's nodes could take.
+--- Warns if a child's weight exceeds the capacity of every node that may run the child. The first call with a
+--- weight also validates the nodes' attribute `capacity`. In a config without weights, `capacity` is an
+--- attribute like any other, and may have any value.
 local function check_weight(weight, field, hosts)
   if not util.is_integer(weight, 1) then return end -- the core reports an invalid weight
 

@@ -7,8 +7,8 @@
 --- | local_first, local                | its supervisor's node                                            |
 --- | round_robin, least_loaded, random | the emptiest allowed node, until the counts differ by at most 1  |
 ---
---- A child with a weight moves only to a node with room. For such a child, `least_loaded` itself names the
---- node.
+--- A child with a weight moves only to a node with room. If such a child has the selector `least_loaded`, it
+--- moves to the node that the selector names, and the last row does not apply.
 
 local cluster = require "dozor.cluster"
 local core_request = require "dozor.runtime.request"
@@ -91,7 +91,8 @@ local function has_any_load()
   return false
 end
 
---- Returns the child's weight plus the weights below it on its node, and notes that sum in the child.
+--- Returns the child's weight plus the weights of its descendants on the same node, and stores that sum in
+--- `child.room_needed`.
 ---@param plan table see `node_with_room`
 ---@param child { id: string, node: string, weight: integer?, room_needed: integer? }
 ---@return integer
@@ -116,7 +117,8 @@ local function with_room(plan, child, up)
   return fitting
 end
 
---- The room that a child leaves is not counted, because the moves may be made in another order.
+--- Subtracts the room that the child needs from its new node in the plan. The room that the child frees on
+--- its old node is not added, because the moves may be made in another order.
 local function take_room(plan, child, node)
   if child.room_needed > 0 then plan.loads[node].room = plan.loads[node].room - child.room_needed end
 end

@@ -16,8 +16,9 @@ local TAKEN_AS_TEXT = "dozor: --where compares %s with the text `%s`; give each 
 
 local function trimmed(text) return text:match "^%s*(.*%S)" or "" end
 
---- Splits a line before each field that an operator follows, except inside a quoted value. So a value may
---- have spaces without quotes. A blank line is one condition, which is invalid.
+--- Splits a line into conditions. A new condition begins at each field name that is followed by an operator,
+--- except inside a quoted value. A value may therefore contain spaces without being quoted. A blank line
+--- gives one condition, which is invalid.
 ---@return string[]
 local function split(line)
   local texts, at = {}, line:lower():match "^%s*where%s+()[%a_]" or 1
@@ -35,7 +36,8 @@ local function split(line)
   return texts
 end
 
---- Parses a JSON number, boolean or string. Any other text is a string, unless it begins with a double quote.
+--- Parses a JSON number, boolean or string. Any other text is returned as a string, unless it begins with a
+--- double quote; the result is then nil.
 local function value_of(text)
   local is_json, value = pcall(json.decode, text)
   local kind = is_json and type(value)
@@ -60,8 +62,8 @@ local function condition_of(text)
   return { trimmed(field), operator, value }
 end
 
---- Rewrites a condition of a search as a value of --where, which knows only double quotes. Returns nil and
---- the cause for a likely mistake, which --where would take for text.
+--- Rewrites a condition of the dashboard's search as a value of --where, which accepts only double quotes.
+--- Returns nil and a message if the condition has a likely mistake that --where would accept as a string.
 ---@return string?, string?
 local function option_of(text, is_first, is_last)
   local head, rest = text:match "^([^<>=]*[<>=]+%s*)(.*)$"
@@ -81,8 +83,8 @@ local function option_of(text, is_first, is_last)
   return ('%s"%s"'):format(head, (quoted:gsub('[\\"]', "\\%0")))
 end
 
---- Returns the conditions in a line of the search, and the same as values of --where. Raises a usage error
---- that quotes a wrong condition.
+--- Parses a line of the dashboard's search. Returns its conditions, and the same conditions written as values
+--- of --where. Raises a usage error that quotes the invalid condition.
 ---@param line string
 ---@return dozor.Condition[]
 ---@return string[] options
@@ -98,8 +100,8 @@ function M.of_search(line)
   return conditions, options
 end
 
---- Returns the conditions in the values of --where. A script may put any text after the operator, so that
---- text never begins another condition. If the search would read it differently, the user gets a warning.
+--- Parses the values of --where. A script may put any text after the operator, so that text never begins
+--- another condition. Prints a warning if the dashboard's search would parse the same value differently.
 ---@param client dozor.control.Client
 ---@return dozor.Condition[]
 function M.of_option(client)

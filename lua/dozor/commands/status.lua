@@ -73,7 +73,7 @@ end
 ---@param client dozor.control.Client
 function M.status(client)
   local report = report_for(client)
-  -- Only this command has that state, because a start is no reason for an alert or an event.
+  -- Only this command reports the state "starting", because a start should not cause an alert or an event.
   if report.state == "healthy" and reports.is_starting(report) then report.state = "starting" end
   if client.options.json then
     client.json(report)

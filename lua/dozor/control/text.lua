@@ -178,12 +178,14 @@ function M.columns(rows, right)
   return lines:get()
 end
 
---- Formats an exit reason or an error. The reason of a supervisor that has given up includes its child's.
+--- Formats an exit reason or an error. For a supervisor that has given up, the result includes the exit
+--- reason of its child.
 ---@param reason any
 function M.reason(reason)
   if type(reason) ~= "table" then return tostring(reason) end
   if reason.code == "max_restarts_exceeded" and reason.cause ~= nil then
-    local cause = M.cause(reason.cause):gsub("^max_restarts_exceeded: ", "") -- of a supervisor further down
+    -- If the child is a supervisor that has given up too, do not repeat the code.
+    local cause = M.cause(reason.cause):gsub("^max_restarts_exceeded: ", "")
     return "max_restarts_exceeded: " .. cause
   end
   if reason.message or reason.code then return M.reason(reason.message or reason.code) end

@@ -244,7 +244,8 @@ function M.without_duplicates(events)
     local is_reported = event.type == "process_crashed" and reported[event.pid]
     local is_repeated = key and seen[key] == event.type
 
-    -- Both ends of a new session report a join. An incarnation is the time at which its node started.
+    -- Both ends of a new session report a join, and only the report about the newer node is kept. An
+    -- incarnation is the time at which its node started, so the older node has the smaller incarnation.
     local is_older = key and event.reason == "joined" and event.incarnation < (incarnations[event.node] or 0)
     if not (is_reported or is_repeated or is_older) then kept[#kept + 1] = event end
     if key and not is_older then seen[key] = event.type end

@@ -1,8 +1,8 @@
 --- capacity.lua - adds the weights of this node's units to the node's load (core/proc/table.h).
 ---
 --- Each node decides for itself whether a unit fits, so placements from several nodes at once cannot exceed a
---- capacity. A unit has its room from before its claim until after its release, and so keeps it across
---- restarts.
+--- capacity. A unit's weight is counted from before its record is claimed until after the record is released,
+--- so the unit keeps its room across restarts.
 ---
 --- A node that agrees to a move *reserves* the room. Otherwise it would agree to all the moves of a drain,
 --- and the units that do not fit would learn that only after they have been stopped.
@@ -17,8 +17,8 @@ local MAX_WEIGHT = 1e9 -- as in core/proc/table.h
 
 local reservations = {} ---@type table<string, { weight: integer, from: string }> by the unit's key
 
---- Returns the weight of a listed child, of a template, or in the spec `with` of a dynamic child. The share
---- has not validated that spec yet, so an invalid weight counts as 0.
+--- Returns a child's weight, which comes from its listed spec, from the template, or from the spec `with` of
+--- a dynamic child. The share has not validated `with` yet, so an invalid weight counts as 0.
 ---@param registration dozor.coordinator.Registration
 ---@param id string|false
 ---@param with? any[]|dozor.ChildSpec
@@ -68,7 +68,8 @@ end
 --- room.
 ---@param key string
 ---@param weight integer
----@param is_blind? boolean the claim fails if the unit is still on its old node, so the reservation must stay
+---@param is_blind? boolean the start skips the look-up of the record. Its claim fails if the unit is still on
+---   its old node, so the reservation must stay
 ---@return dozor.Error?
 function M.take(key, weight, is_blind)
   local reservation = not is_blind and reservations[key]
@@ -77,7 +78,8 @@ function M.take(key, weight, is_blind)
   return refusal
 end
 
---- Gives a unit another weight. Returns why that does not fit, unless `is_forced` is true.
+--- Changes a unit's weight. If the new weight does not fit, changes nothing and returns the refusal. With
+--- `is_forced`, the change is made even above the capacity.
 ---@param unit dozor.coordinator.Unit
 ---@param weight integer
 ---@param is_forced? boolean

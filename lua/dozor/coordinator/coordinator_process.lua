@@ -260,7 +260,8 @@ immediate.forget_registration = registrations.forget
 ---@return { cause: dozor.Error? }
 function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
 
--- Tasks begin in order. As an immediate operation, this could overtake the "refusal" that reserves the room.
+-- The cancellation runs as a task, because tasks begin in order. As an immediate operation, it could overtake
+-- the "refusal" request that reserves the room.
 waiting.cancel_reservations = capacity.cancel
 waiting.place_listed = directory.place_listed
 waiting.start = directory.start_for_peer

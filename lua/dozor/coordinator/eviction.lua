@@ -8,9 +8,9 @@
 --- with that time.
 ---
 --- At most MAX_SEARCHES starts search for a candidate at once, and the others wait in line. Concurrent
---- searches advance in step, so without that limit none of a large burst would end before all had made their
---- attempts. Their requests could also wait behind each other for longer than REPLY_MS, and idle children
---- would then count as busy.
+--- searches advance in step, so without that limit, no search of a large burst would end until all searches
+--- had made their attempts. Their requests to sleep could also queue up for longer than REPLY_MS, and idle
+--- children would then count as busy.
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
@@ -145,9 +145,9 @@ local function evict_one(name)
   return has_room, attempts
 end
 
---- Gives the place of a search that has ended to the next start in line. If the failed searches have asked as
---- many children as there are, all starts in line are refused instead. Otherwise each of those starts would
---- ask the same children again.
+--- Called when a search has ended. Lets the next start in line begin its search. If the failed searches have
+--- together asked as many children as the supervisor has on this node, all starts in line are refused
+--- instead, because each of those starts would only ask the same children again.
 ---@param searches dozor.coordinator.Searches
 local function pass_on(searches, name)
   local line = searches.line

@@ -103,8 +103,8 @@ local SAME_NODE = { code = "no_available_node", message = "it has failed to move
 
 -- ----------------------------------------------------------------------------------------------- one unit --
 
---- Several moves of a unit may overlap, such as a drain and a dry run. They share one reservation on each
---- node, so only the last of them cancels it.
+--- Several moves of a unit may overlap, such as a drain and a dry run. Those moves share one reservation on
+--- each node, so only the move that ends last cancels the reservation.
 local open_moves = {} ---@type table<string, integer> by the unit's key
 local has_reservations = {} ---@type table<string, true> by the unit's key
 
@@ -118,7 +118,8 @@ end
 
 local function knows_weights(peer) return peer.knows_weights end
 
---- Calls `move(...)`, and then tells the other nodes to keep no room for the units, even after an error.
+--- Calls `move(...)`, and then tells the other nodes to cancel their reservations for the units, even if
+--- `move` has raised an error.
 ---@param list dozor.coordinator.Unit[]
 local function with_reservations(list, move, ...)
   for _, unit in ipairs(list) do
@@ -338,7 +339,8 @@ local function transfer(unit, request, node)
   return directory.locate_until("start", requests.for_any_node(request), directory.ROUND_MS)
 end
 
---- Returns the room that the unit needs on its next node, together with the children below it, or nil.
+--- Returns the room that the unit needs on its next node: its own weight plus the weights of its descendants
+--- on this node. Returns nil if there are no such weights.
 local function weight_with_children(unit)
   local may_have_children = not unit.has_activation and core.load() > 0
   if not may_have_children then return unit.weight end

@@ -25,7 +25,7 @@ local me = peers.me
 
 ---@class dozor.coordinator.ProcessClaim: dozor.coordinator.Claim
 ---@field requester dozor.Pid the durable process, or the coordinator during `edit`
----@field follows_crash? boolean the record had the mark of a crash when it was granted
+---@field follows_crash? boolean when the record was granted, it showed that its last process had crashed
 
 local by_monitor = {} ---@type table<any, dozor.coordinator.ProcessClaim>
 local is_awaiting_store = false
@@ -170,7 +170,8 @@ function M.grant(request)
   record.pause_ms = pauses.before_work(request.key, record.follows_crash)
   eager_saves.apply(record, request.key, request.supervisor)
 
-  -- The monitor must precede the reply. An earlier exit would have the reason `noproc`, and count as a crash.
+  -- The coordinator must monitor the process before the process gets this reply. If the process exited before
+  -- the monitor was set, the exit would have the reason `noproc`, and count as a crash.
   process.call(me.pid, { "watch_activation", request.key }, "infinity")
   return record
 end
@@ -235,7 +236,8 @@ function M.on_down(ref, reason)
   if not claim then return end
   by_monitor[ref] = nil
 
-  -- A process that had exited before it got its record has run nothing, so the record keeps its mark.
+  -- A process that exited before it got its record has run no code. The record therefore stays marked as
+  -- crashed only if it was marked before.
   if reason == "noproc" then claim.has_run = claim.follows_crash end
 
   local _, must_clean_up = claims.step(claim, "exit", reason)

@@ -388,8 +388,9 @@ local function estimated_room()
   return room
 end
 
---- Ends the backoffs of as many units as now fit on the nodes that had no room for them. A retry of all
---- pending units would cost a look-up and a placement for each of them, whenever one unit leaves.
+--- Ends the backoffs of units that were declined for lack of room, but only for as many units as fit into the
+--- free room of the nodes that declined them. Retrying all pending units whenever one unit leaves would cost
+--- a look-up and a placement for each pending unit.
 local function retry_where_room_is_free()
   local waiting = {}
   for key, backoff in pairs(backoffs) do
@@ -617,8 +618,8 @@ function M.missing()
   return missing
 end
 
---- Returns the children that this node cannot start because no node matches their `where`, or has room. If no
---- node matches the `where` of a whole tree, all children of that tree are listed.
+--- Returns the children that this node cannot start because no node matches their `where`, or because no node
+--- has room for them. If no node matches the `where` of a whole tree, all children of that tree are listed.
 ---@param name string the supervisor's name
 ---@return dozor.ChildRecord[]
 function M.unmatched(name)

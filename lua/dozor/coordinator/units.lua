@@ -699,7 +699,7 @@ local function start_dynamic(unit, request, record)
 
   local with = dynamic_args_or_spec(unit, request)
   if not unit.registration.template then
-    -- The record may have another spec than the request for which the room was taken.
+    -- The room was taken for the spec in the request, but the record may contain a spec with another weight.
     local refusal = capacity.reweigh(unit, capacity.weight_of(unit.registration, unit.id, with))
     if refusal then return { kind = "declined", cause = refusal } end
     unit.spec = with
@@ -804,8 +804,9 @@ local function make_always_on(unit, request)
   return is_saved
 end
 
---- Counts the weights that an update has given to listed children or to a template, even above the capacity.
---- A child that the update removes keeps its weight until it has stopped.
+--- After an update, applies the new weights of the listed children and of the template to the node's load,
+--- even if the load then exceeds the capacity. A child that the update removes keeps its weight until it has
+--- stopped.
 ---@param registration dozor.coordinator.Registration
 function M.refresh_weights(registration)
   for _, unit in claims.each() do
@@ -1060,8 +1061,8 @@ function M.change(request)
   return { kind = "retry_now" }
 end
 
---- Marks a listed unit that has found no room as always on, so that the scan retries it. Returns false if the
---- unit has no mark yet. A temporary unit never gets one.
+--- Marks the record of a listed unit as always on after the unit has found no room, so that the scan retries
+--- the unit. Returns whether the record is marked. The record of a temporary unit is never marked.
 ---@param request dozor.coordinator.Request
 ---@param full_nodes string[] the nodes that had no room for the unit
 ---@return boolean

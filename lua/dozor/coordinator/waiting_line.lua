@@ -1,6 +1,6 @@
 --- waiting_line.lua - tasks that wait for a limited resource, and are woken one at a time, oldest first. A
---- condition (runtime/tasks.lua) wakes all its tasks, so n tasks that it admitted a few at a time would be
---- woken O(n^2) times.
+--- condition (runtime/tasks.lua) wakes all its tasks at once, so admitting n tasks a few at a time through a
+--- condition would take O(n^2) wakeups.
 
 local tasks = require "dozor.runtime.tasks"
 

@@ -230,8 +230,8 @@ local function search(params)
 end
 M.search = or_text(search)
 
---- Refuses a condition that could reveal a redacted value through repeated searches. Any string may contain
---- such a value, as a URL does, so strings can be compared only for equality.
+--- Refuses a condition that could reveal a redacted value through repeated searches. Any string may contain a
+--- redacted value, such as the password in a URL, so strings can be compared only for equality.
 local function refuse_secrets(field, operator, value)
   local within
   for name in field:gmatch "[^.]+" do
@@ -248,7 +248,8 @@ local function refuse_secrets(field, operator, value)
   end
 end
 
---- Returns the conditions in the text of a search box, which may be blank, and the same as values of --where.
+--- Parses the text of a search box, which may be blank. Returns its conditions, and the same conditions
+--- written as values of --where.
 ---@param line? string
 local function conditions_of(line)
   if not (line or ""):find "%S" then return {}, {} end

@@ -411,9 +411,11 @@ end
 local WORKFLOW_ACTIONS = { retry = true, cancel = true }
 
 --- Runs `dozor workflows` on one workflow, or on those that the query `entities` lists for the same
---- parameters. With `dry_run`, it only counts them, and returns the condition `bound`, which excludes those
---- that begin later if it is passed back. With `counted`, it refuses if more match. Returns nil for an
---- unknown action.
+--- parameters. Returns nil for an unknown action.
+---
+--- With `dry_run`, it only counts the workflows, and returns the condition `bound`. Passing `bound` to a
+--- later call excludes the workflows that have begun since the dry run. `counted` is the dry run's count: if
+--- more workflows than that match, the action is refused.
 ---@param action string
 ---@param params table<"to"|"status"|"where"|"bound"|"dry_run"|"counted", string?>
 function M.act_on_workflows(action, params)

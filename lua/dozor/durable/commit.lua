@@ -82,8 +82,9 @@ local function commit_alone(activation, must_save, sent, requests)
     if not save(activation, requests, sent, nil, trace and { trace }) then core.exit_as "superseded" end
   end
 
-  -- It returns nothing after it has waited for a full link to another node. The first call is outside the
-  -- loop, because LuaJIT abandons a trace that enters a loop and leaves it at once.
+  -- `flush_outgoing` returns nothing if it had to wait for a full link to another node, and must then be
+  -- called again. The first call is outside the loop, because LuaJIT abandons a trace that enters a loop and
+  -- leaves it at once.
   local time = flush_outgoing()
   while not time do
     time = flush_outgoing()

@@ -183,7 +183,8 @@ local function check_workers(add, node, facts)
   add("worker_lost", node, cause, "dozor logs worker", lost.timestamp)
 end
 
---- A node may be well filled and healthy for good, so only a refusal degrades it.
+--- A healthy node may use most of its memory permanently, so the problem is only `info` unless the node has
+--- just refused load.
 local function check_memory(add, node, memory)
   if not memory or not (memory.is_short or memory.has_refused) then return end
 

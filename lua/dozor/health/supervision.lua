@@ -116,9 +116,9 @@ local function lacks_node(cause) return type(cause) == "table" and cause.code ==
 --- Whether a wait for a node is short enough for a node's restart to explain it.
 local function is_recent(since) return not since or core.wall_ms() - since < AWAITS_NODE_MS end
 
---- Reports all children that fit on no node in one line, because they have one remedy. During a node's
---- restart, the problem is only `info`. Returns how many always-on units lack room, by the path of their
---- supervisor.
+--- Reports one problem for all the children that fit on no node, because the remedy is the same for all of
+--- them. During a node's restart, the problem is only `info`. Returns how many always-on units lack room, by
+--- the path of their supervisor.
 ---@param failures dozor.coordinator.Failure[] they include the children that start on demand
 ---@return table<string, integer>
 local function check_room(add, replies, notable, failures, restart)
@@ -160,7 +160,8 @@ local function check_shared(add, all, is_restarting, without_room)
 
   local count = all.missing - without_room
   if count > 0 and not awaits_start then
-    if errors.unplaced_weight(first.cause) then first = { path = all.path } end -- it is not among the others
+    -- `check_room` has reported a child that lacks room, so that child cannot be the example here.
+    if errors.unplaced_weight(first.cause) then first = { path = all.path } end
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
     local what = ("%s: %s"):format(shared_view.missing_text({ first_missing = first }, count), cause)
     add("children_down", all.path, what, command("why", first.path))

@@ -154,7 +154,8 @@ function M.describe(statuses, err, request)
   if has_lost_node and statuses.call_failed == nil then
     err = { code = "noconnection", message = err.message }
   end
-  if errors.unplaced_weight(err.cause) then err = err.cause end -- a call has waited for a child without room
+  -- If the call has failed while no node had room for its child, report that cause.
+  if errors.unplaced_weight(err.cause) then err = err.cause end
 
   local status = statuses[err.code]
   if not status then return nil end

@@ -125,8 +125,8 @@ local function open(folder, name)
   return file.fd and file
 end
 
---- Like `open`, but only for the usual case: a regular file whose name has no symbolic link. Such a name
---- is the file's real one, so it needs no second check.
+--- Like `open`, but only for the usual case: a regular file whose path below the folder has no symbolic link.
+--- `name` is then the file's real path, so the resolved path needs no second check.
 local function open_plain(folder, name)
   if name:lower():find(".db", 1, true) then return nil end -- `open` checks whether it belongs to a store
 

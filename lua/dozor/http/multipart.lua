@@ -118,7 +118,8 @@ local function read_more(input)
   input.text = rest == "" and piece or rest .. piece
 end
 
---- Returns the position from which the text's end could be the beginning of the marker.
+--- Returns the position of the longest suffix of `text`, from `at` on, with which the marker begins. Returns
+--- `#text + 1` if there is no such suffix.
 local function find_partial(text, at, marker)
   local first = marker:sub(1, 1)
   local from = text:find(first, math.max(at, #text - #marker + 2), true)
@@ -167,7 +168,8 @@ local function skip(input, text)
   return is_next
 end
 
---- Skips the first boundary. If that does not begin a line, the first part would pass for a preamble.
+--- Skips the preamble and the first boundary. Refuses the form if that boundary does not begin a line,
+--- because the first part would otherwise be mistaken for the preamble.
 local function skip_preamble(input, boundary)
   local preamble = read_until(input, "--" .. boundary, "text before its first boundary")
   if preamble == "" or preamble:sub(-2) == "\r\n" then return end

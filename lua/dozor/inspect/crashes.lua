@@ -33,7 +33,7 @@ local function read_all()
       local crash = { path = path, pid = event.ended or event.pid, at = event.timestamp }
       crash.reason = event.reason
 
-      -- The event of a supervisor that has given up lacks the cause, which is the last crash of its children.
+      -- The event of a supervisor that has given up has no cause, so use the last crash among its children.
       local inner = event.reason == "max_restarts_exceeded" and by_path[path .. "/"]
       if inner then crash.reason = { code = event.reason, cause = inner.reason } end
 

@@ -1,7 +1,8 @@
 --- loads.lua - the loads of all nodes, for a command that plans several moves or starts.
 ---
---- A node reserves no room for a child of an ordinary supervisor, and none for a plan. It would agree to each
---- child of a drain alone, so the command itself must count the children that it has assigned to each node.
+--- A node reserves no room for a child of an ordinary supervisor, or for a move that is only planned. Asked
+--- about the children of a drain one by one, the node would accept each child that fits alone. The command
+--- itself must therefore add up the weights that it has assigned to each node.
 
 local cluster = require "dozor.cluster"
 local nodes = require "dozor.control.nodes"
@@ -13,8 +14,8 @@ local M = {}
 ---@field capacity? integer
 ---@field room number the capacity minus the load, or infinite; the planner changes it
 
---- Asks the nodes for their loads, because the load in a node's record is only an estimate. An older node, or
---- one that does not reply, has no room.
+--- Asks the nodes for their loads, because the load in a node's record is only an estimate. A node that runs
+--- an older version, or that does not reply, counts as having no room.
 ---@return table<string, dozor.inspect.Load> by node id
 function M.read()
   local loads = {}

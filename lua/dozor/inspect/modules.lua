@@ -17,8 +17,9 @@ local function is_users_function(value)
   return type(value) == "function" and debug.getinfo(value, "S").source:find "^@" ~= nil
 end
 
---- Returns the values of this worker's files, and the title of each value's file, or false if it is dozor's.
---- Those come first, so that what a user's file shares with dozor counts for dozor.
+--- Returns a list with the value of each module and behaviour's file that this worker has loaded, a table
+--- that maps each value to its title, and a function that adds to both. The title of dozor's own modules is
+--- false. Those modules come first, so that memory that a user's file shares with dozor counts for dozor.
 local function list_files()
   local values, title_of, users = {}, {}, {}
 

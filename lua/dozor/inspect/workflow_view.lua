@@ -43,7 +43,7 @@ local ERROR_BYTES = 1000
 ---@field children { path: string, status: string }[] the first of them; "lost" if one will never report
 ---@field can_retry boolean
 ---@field can_retry_from boolean it has failed, and can run again from one of its steps
----@field partial_batch? string its last step, if a retry from there keeps the children that have succeeded
+---@field partial_batch? string its last step's name, if a retry from that step keeps its successful children
 
 ---@class dozor.inspect.Step
 ---@field name string

@@ -155,8 +155,8 @@ function M.walk(handover)
   return tree
 end
 
---- Returns the sum of the weights below a child that are on `node`. They move with the child, so its next
---- node needs room for them too. Waits for the supervisors' replies.
+--- Returns the sum of the weights of a child's descendants that run on `node`. Those descendants move with
+--- the child, so its next node needs room for them too. Waits for the supervisors' replies.
 ---@param sup dozor.Pid
 ---@param id string
 ---@param node string

@@ -76,8 +76,9 @@ end
 
 local last_scan = { groups = {}, at = -math.huge }
 
---- Returns the pids that a process group has recently had. The programs of a worker share one scan of /proc,
---- which is always newer than a program's previous check of max_memory_mb.
+--- Returns the pids that a process group has recently had. The programs of a worker share one scan of /proc.
+--- The scan is reused for only half of MEMORY_INTERVAL_MS, so it is always newer than a program's previous
+--- check of max_memory_mb.
 local function recent_members(group)
   if dozor.now() - last_scan.at >= M.MEMORY_INTERVAL_MS / 2 then
     last_scan = { groups = scan_groups(), at = dozor.now() }

@@ -1,8 +1,9 @@
 --- loading.lua - tells a pool whether the programs of a new member are still loading.
 ---
---- A program without a readiness probe counts as started as soon as it runs. If it has a protocol, it shows
---- that it has loaded by reading its input. The member's behaviour may wrap `program` and have its own
---- messages, so the pool asks a *reporter* instead: a hidden process that is named after the program's.
+--- A program without a readiness probe counts as started as soon as it runs. If the program has a protocol,
+--- it counts as loaded once it has read from its input. The pool cannot ask the member about that, because
+--- the member's behaviour may wrap `program` and define its own messages. The pool asks a *reporter* instead:
+--- a hidden process whose name contains the pid of the process that runs the program.
 
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
@@ -13,8 +14,8 @@ local M = {}
 ---@return string
 local function reporter_name(owner) return "dozor.loading " .. tostring(owner) end
 
---- The functions that each reporter of this worker asks, by its owner. A wrapper may start any number of
---- programs, so each set is weak.
+--- The `has_read` functions that each reporter of this worker calls, by the pid of the reporter's owner. A
+--- wrapper may start any number of programs, so each set is weak.
 ---@type table<dozor.Pid, table<(fun(): boolean), true>>
 local checks_of = {}
 
@@ -34,9 +35,10 @@ function REPORTER.handle_info(_, state)
   process.exit()
 end
 
---- Lets the calling process's reporter ask about one more program. The reporter exits with that process.
----@param has_read fun(): boolean whether the program has read from its input. It must not wait, and is
---- asked only as long as something else refers to it
+--- Adds a program to the calling process's reporter, and starts the reporter if necessary. The reporter exits
+--- with the calling process.
+---@param has_read fun(): boolean whether the program has read from its input. It must not wait. The
+--- reporter holds it weakly, so the caller must keep a reference to it
 function M.start_reporter(has_read)
   local owner = process.self()
   if not checks_of[owner] then

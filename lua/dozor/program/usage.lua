@@ -22,7 +22,7 @@ function M.add(program)
   list:set(program.pid, labels)
 end
 
---- Removes the list from the metrics, and returns its series.
+--- Removes the gauge that lists the programs from `all`, and returns that gauge's series.
 ---@param all dozor.inspect.Metric[]
 local function take_list(all)
   for i, metric in ipairs(all) do
@@ -55,7 +55,8 @@ function M.measure(unit)
   return found
 end
 
---- Replaces the list among the metrics with the usage of the programs that are children. May wait.
+--- Replaces the gauge that lists the programs, in `all`, with metrics for the usage of the programs that are
+--- supervised children. May wait.
 ---@param all dozor.inspect.Metric[]
 function M.export(all)
   local list = take_list(all)

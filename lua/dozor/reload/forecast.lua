@@ -10,7 +10,8 @@ local M = {}
 
 local ABOVE = "%s will carry %s of %s, because a new weight moves no child"
 
---- Counts the change of a running child, or of a template, on the nodes that run its children.
+--- Applies the change in the weight of a running child to the room of its node. For a template, applies the
+--- change to every node that runs the template's children.
 ---@param nodes table<string, dozor.inspect.Load>
 ---@param change dozor.planned.Change
 ---@param leaves? boolean the child gives up its room
@@ -35,7 +36,7 @@ local function place(nodes, change)
     if stays then break end
   end
 
-  if not best then return nil end -- that is not a matter of room
+  if not best then return nil end -- no node may run the child, whatever its weight
   if best.room < change.weight then return ("no room for the weight %d"):format(change.weight) end
   best.room = best.room - change.weight
 end
@@ -46,7 +47,8 @@ end
 ---@return string[]
 function M.predict(steps)
   local weighted = {}
-  local gives_up_room = {} -- only a unit keeps its room during a restart
+  -- A child gives up its room when it moves. In a restart, only a unit of a shared supervisor keeps its room.
+  local gives_up_room = {}
   for _, step in ipairs(steps) do
     for _, change in ipairs(step.changes) do
       if change.weight then table.insert(weighted, change) end

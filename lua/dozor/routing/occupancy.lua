@@ -1,14 +1,15 @@
 --- occupancy.lua - how full a worker's router is: which messages it accepts, and when its senders pause.
 ---
---- Senders pause while the *working* routes fill more than half of the room that the *stuck* routes have
---- left. A route is stuck once it has delivered nothing for `core.stuck_ms`, if its child has failed to
---- start, or if no other backlog has moved in that time either. A stuck route holds up no sender.
+--- A route is either *working* or *stuck*. Senders pause while the working routes fill more than half of the
+--- room that the stuck routes have left. A route becomes stuck when it has delivered nothing for
+--- `core.stuck_ms`, and either its child has failed to start, or no other route's backlog has moved in that
+--- time. No sender pauses for a stuck route.
 ---
---- Stuck routes may use the room up to LIMIT. A reserve above that limit is only for working routes, so one
---- child's backlog costs no other child a message.
+--- Stuck routes may use the room up to LIMIT. A reserve above that limit is only for working routes, so the
+--- backlog of one child does not cause the messages for other children to be dropped.
 ---
 --- A message that has come back from an exited process is always accepted, and takes no room from new
---- messages. Its mailbox had room for it, so the mailboxes' limits bound those messages.
+--- messages. Each such message was in a mailbox before, so the mailboxes' limits bound their total size.
 
 local core = require "dozor.core"
 local progress = require "dozor.routing.progress"
@@ -24,29 +25,32 @@ local RESERVE = LIMIT / 4
 --- The most routes that may be resolved at once.
 M.MAX_RESOLVING = 100000
 
--- All sizes are in bytes. A short message and a route that is being resolved count with these sizes, so that
--- one total enforces the limits on their numbers too.
+-- All sizes are in bytes. A message counts as at least SMALLEST_MESSAGE, and a route that is being resolved
+-- counts as RESOLVING_SIZE. The limit on the total size thus also limits the number of messages and of such
+-- routes.
 local SMALLEST_MESSAGE = math.max(math.floor(LIMIT / MAX_MESSAGES), 256)
 local RESOLVING_SIZE = math.floor((LIMIT + RESERVE) / M.MAX_RESOLVING)
 
--- A message that only passes through the router does not show that a backlog is moving.
+-- A delivery counts as the progress of a backlog only if its route has taken room for this long. A message
+-- that only passes through the router does not show that a backlog is moving.
 local BACKLOG_AGE_MS = 1000
--- Starts that begin together take each step together, so the first of many ends late. This allows for that.
+-- Concurrent starts advance in step, so even the first of many starts ends late. The backlogs get this much
+-- more time for each start before they count as stuck.
 local MS_PER_START = 0.3
 
 --- The fields of a route that this module owns. They are nil or 0 while the route takes no room.
 ---@class dozor.routing.Occupant
----@field size? number of its messages, and of the route itself while it is being resolved
+---@field size? number the bytes of its messages, plus RESOLVING_SIZE while it is being resolved
 ---@field returned_size? number the part of `size` that has come back
----@field moved_at? number when it last delivered a message, if the queues were more than half full then
+---@field moved_at? number the time of its last delivery, if the queues were more than half full then
 ---@field since? number the time of `core.now` at which the route began to take room
 ---@field is_stuck? true
 
-local total, stuck, returned = 0, 0, 0 -- the last two are parts of the first, and may overlap
+local total, stuck, returned = 0, 0, 0 -- `stuck` and `returned` are parts of `total`, and may overlap
 local length = 0 -- the queued messages, without those that have come back
 local moved_count = 0 -- the messages that have left a backlog
 local backlogs ---@type dozor.routing.Progress? while the working routes fill more than half of their room
-local allowance_ms = 0 -- for the starts that were under way when `backlogs` was created
+local allowance_ms = 0 -- MS_PER_START for each start that was under way when `backlogs` was created
 
 ---@param route dozor.routing.Occupant
 ---@param change number
@@ -91,7 +95,7 @@ function M.set_stuck(route, is_stuck)
   route.is_stuck = is_stuck
 end
 
---- Call before a message that a route has delivered is uncounted.
+--- Notes that a route has delivered a message. Call it before `count_message` subtracts that message.
 ---@param route dozor.routing.Occupant
 function M.note_delivery(route)
   M.set_stuck(route, nil)
@@ -127,8 +131,9 @@ end
 --- Tells the core whether senders must pause. Returns true if the working routes fill more than half of their
 --- room. The router must then call this function regularly, and look for routes that have become stuck.
 ---
---- A pausing sender adds a message whenever `length` has fallen. If it also replaced the messages that have
---- come back, each crash of a receiver would leave the queues fuller by a whole mailbox.
+--- A pausing sender adds a message whenever `length` has fallen, so `length` leaves out the messages that
+--- have come back. If senders replaced those messages too, each crash of a receiver would leave the queues
+--- fuller by a whole mailbox.
 ---@param resolving integer the routes that are being resolved
 ---@return boolean
 function M.report(resolving)

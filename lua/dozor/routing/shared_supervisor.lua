@@ -345,9 +345,9 @@ local function call_each(shared, code, value)
   return call_supervisors(shared, function(supervisor) return core_request.call(supervisor, code, value) end)
 end
 
---- Returns the children that are pending because no node has room, or the attributes that the child or its
---- tree requires. These children are in no share yet, so this function asks the coordinators that are trying
---- to start them.
+--- Returns the children that are pending because no node has room for them, or because no node has the
+--- attributes that the child or its tree requires. These children are in no share yet, so this function asks
+--- the coordinators that are trying to start them.
 ---@return table<string, dozor.ChildRecord> by_id
 ---@return dozor.ChildRecord[] list for a tree, in start order
 function M.pending_children(shared)

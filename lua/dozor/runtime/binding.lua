@@ -10,7 +10,7 @@ local sources = require "dozor.runtime.release.sources"
 
 local M = {}
 
---- The behaviours with which a test has replaced those in C, by name.
+--- The stubs with which a test has replaced C behaviours, by the behaviour's name.
 M.c_stubs = {} ---@type table<string, table>
 
 local function takes_from(behavior)

@@ -36,8 +36,8 @@ function M.as_refusal(err)
   return util.merge({ message = (code:gsub("_", " ")) }, err)
 end
 
---- Whether the cause of a failed placement is that no node matches a `where`, or has room. Such a child is
---- pending.
+--- Whether a placement has failed because no node matches the child's `where`, or because no node has room
+--- for the child. Such a child is pending.
 ---@param cause any
 ---@return boolean
 function M.is_unmatched(cause) return type(cause) == "table" and cause.unmatched == true end

@@ -30,7 +30,8 @@ end
 --- The coroutines that may be loading a file. An entry remains after the load has ended or failed, so
 --- `innermost` confirms it by searching the stack.
 local may_be_loading = setmetatable({}, { __mode = "k" })
-local unfinished = 0 -- the loads that are running or have failed; without any, `innermost` is cheap
+-- The number of loads that are running or have failed. While it is 0, `innermost` returns at once.
+local unfinished = 0
 
 local function run_file(fn, name)
   may_be_loading[running() or M] = true

@@ -54,7 +54,8 @@ local function key_of(metric, labels)
   local names = metric.labels
   if labels == nil and not names[1] then return "" end
 
-  -- A loop ends a compiled trace, so a table with just the first label is accepted without one.
+  -- `check_labels` has a loop, which would end LuaJIT's trace. It is therefore skipped if the table contains
+  -- only the metric's first label.
   local name = type(labels) == "table" and next(labels)
   if name ~= names[1] or next(labels, name) ~= nil then check_labels(metric, labels) end
 
@@ -65,7 +66,7 @@ local function key_of(metric, labels)
   return key
 end
 
----@param may_end? boolean the value that is set may end with the running child
+---@param may_end? boolean the series that is set may be removed when the running child's process ends
 local function update(metric, labels, change, number, may_end)
   return metric_update(metric.handle, key_of(metric, labels), change, number, may_end)
 end
@@ -99,7 +100,8 @@ end
 
 function Gauge:set(value, labels)
   check_finite("value", value)
-  -- The top level of a file runs in whichever child first needs it, but does not describe that child.
+  -- The top level of a file runs in whichever child first needs the file. A value that is set there does not
+  -- describe that child, and so must not end with it.
   update(self, labels, SET, value, self.labels[1] ~= nil and not loading.is_in_file())
 end
 

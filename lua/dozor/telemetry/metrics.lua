@@ -328,7 +328,7 @@ local function process_families(add, recorded, host)
   add_value("process_resident_memory_bytes", "gauge", "Resident memory of the OS process.", host.memory_bytes)
 end
 
---- A simulated node has no such figures.
+--- Adds the metrics of the node's memory. `memory` is nil on a simulated node.
 local function memory_families(add, memory)
   if not memory then return end
 

@@ -34,7 +34,7 @@ local function pack(...) return { n = select("#", ...), ... } end
 ---@field fn? integer the index of a function
 ---@field object? integer the index of a table that contains functions
 ---@field fields? table<any, dozor.testing.Shape> the object's fields; omitted if they were already described
----@field init? dozor.testing.Shape of a stub that can replace a C behaviour: its `init`, see `holding_state`
+---@field init? dozor.testing.Shape the `init` of a stub that can replace a C behaviour; see `holding_state`
 
 -- ---------------------------------------------------------------------------------------- the test's side --
 
@@ -77,8 +77,9 @@ local function export(value, numbers)
   return shape
 end
 
---- Returns an `init` that keeps the state here, and returns its index in `held`. The changes of the other
---- callbacks would be lost in a copy of the state.
+--- Wraps a stub's `init`. The wrapper stores the state in `held`, and returns the state's index there. If it
+--- returned the state, the process would get a copy, and the changes that the other callbacks make would be
+--- lost.
 local function holding_state(init)
   return function(...)
     local state = init(...)
@@ -223,8 +224,9 @@ local function replace_behavior(name)
   if type(behavior) == "table" then patch(behavior, name, util.merge({}, behavior)) end
 end
 
---- Replaces a C behaviour as a whole, also if its plug-in is loaded later. A process's state is a proxy,
---- which reaches the callbacks as the state that `init` has returned.
+--- Replaces a whole C behaviour with a stub, even if the behaviour's plug-in is loaded later. A process's
+--- state is only a proxy. When the proxy is passed to one of the stub's callbacks, the callback receives the
+--- state that the stub's `init` has returned.
 local function replace_c_behavior(name, init)
   local function set(stub)
     binding.c_stubs[name] = stub

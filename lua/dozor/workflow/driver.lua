@@ -449,7 +449,9 @@ local function unknown_step(journal, name)
   }
 end
 
---- There is no default: a payment must count again, but an approval may be meant for the old results only.
+--- Returns the error for a retry that must choose what happens to the signals that the failed run has taken.
+--- The option `signals` has no default, because a payment must count again, but an approval may be meant only
+--- for the old results.
 local function undecided_signals(name, taken)
   local others = taken[2] and (" and %d more"):format(#taken - 1) or ""
   local text = "a retry from the step '%s' would discard the signal '%s'%s, which the failed run has taken; "
@@ -465,7 +467,8 @@ local function stored_size(rows)
   return bytes
 end
 
---- Begins a new run with the failed run's outcomes before the step that a `retry` names. Returns its refusal.
+--- Begins a new run that keeps the failed run's outcomes from before the step that a `retry` names. Returns
+--- an error if the retry is refused.
 ---@param turn dozor.workflow.Turn
 ---@param old dozor.workflow.Journal of the failed run; it is changed
 ---@param request dozor.workflow.Request
@@ -484,7 +487,7 @@ function M.rerun(turn, old, request)
     return { code = "too_large", message = text:format(name) }
   end
 
-  -- The taken signals wait again, among the others, in the order in which all of them came.
+  -- The signals that the failed run has taken rejoin the waiting signals, in their original order of arrival.
   util.append(old.waiting, taken)
   table.sort(old.waiting, function(a, b) return a.number < b.number end)
 

@@ -96,8 +96,9 @@ function Journal:partial_batch(name)
   if M.is_partial_batch(last) and last.name == name then return last end
 end
 
---- Returns the rows that a replay needs for the steps before the last one with this name, and the successful
---- items of a `partial_batch`, or nil if there is no such step. They are shallow copies, for another run.
+--- Returns the rows that a replay needs for all steps before the last step with this name. If that step is a
+--- `partial_batch`, its successful items are included. The rows are shallow copies, for use in another run.
+--- Returns nil if no step has this name.
 ---@param name string
 ---@return dozor.workflow.Row[]?
 function Journal:rows_before(name)
@@ -121,7 +122,7 @@ function Journal:rows_before(name)
   return rows
 end
 
---- Returns the signals that the last step with this name and the later ones have taken, in that order.
+--- Returns the signals that the last step with this name and all later steps have taken, in the steps' order.
 ---@param name string of a step that exists
 ---@return dozor.workflow.Row[]
 function Journal:signals_from(name)

@@ -62,8 +62,9 @@ function M.new(now)
   return { dozor_run = run }
 end
 
---- Returns when a workflow that has not been started is deleted, with its messages. It is kept like a
---- finished one: for the current `keep_ms`, and also for the one under which its last message came.
+--- Returns the time at which a workflow that has not been started is deleted, with its messages. Like a
+--- finished workflow, it is kept for the longer of two times: the current `keep_ms`, and the `keep_ms` that
+--- applied when its last message came.
 ---@param run dozor.workflow.Run
 ---@param keep_ms? number nil keeps the workflow
 ---@return number
@@ -73,8 +74,9 @@ function M.unstarted_until(run, keep_ms)
   return math.max(forget_at, early_at + (keep_ms or math.huge))
 end
 
---- Each message that comes before the start gets the whole time. `forget_at` is never nil here, because a
---- node of dozor 1.2 would take that for a time that has passed.
+--- Each message that comes before the start restarts the time for which the workflow is kept. `forget_at` is
+--- infinite instead of nil without `keep_ms`, because a node of dozor 1.2 would treat nil as a time that has
+--- passed.
 local function keep_for_start(decision)
   if decision.workflow.status then return end
   decision.run.early_at = decision.now
@@ -244,8 +246,9 @@ function M.begin_next_run(decision, input, version, waiting)
   end
 end
 
---- `begin_next_run` gives the waiting signals new numbers. Returns the greatest new number among those that
---- have at most this number now, or one below all new numbers.
+--- `begin_next_run` gives the waiting signals new numbers. Returns the new number of the last waiting signal
+--- whose current number is at most `number`. If there is no such signal, the result is one less than the
+--- first new number.
 local function renumbered(run, waiting, number)
   local count = 0
   for _, signal in ipairs(waiting) do

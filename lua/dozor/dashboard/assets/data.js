@@ -37,8 +37,8 @@ export let changed = () => {}
 export const onChange = fn => { changed = fn }
 
 /**
- * Sets the URL's parameter `access`, or removes it. Every link of the page inherits it, so a tab that the link opens can
- * choose a key that has no more rights.
+ * Sets or removes the URL's parameter `access`. Every link of the page inherits that parameter, so a tab that a link opens can
+ * choose a saved key that has no more rights than this tab's key.
  */
 function markAccess(access) {
   const search = access ? `?access=${access}` : ''
@@ -47,7 +47,10 @@ function markAccess(access) {
 
 const slotOf = access => access ? `key-${access}` : 'key'
 
-/** Moves the key from the URL into the tab's own storage. A tab that has none begins with the last accepted key for its `access`. */
+/**
+ * Moves the key from the URL into the tab's own storage. A tab without a key uses the last accepted key that was saved for the
+ * `access` in its URL.
+ */
 function takeKey() {
   const given = /[?&]key=([^&]*)/.exec(location.search)?.[1] // percent-encoded, as the node accepts it
   try {

@@ -35,7 +35,7 @@ const WORDS = { up: 'up', suspect: 'suspect', draining: 'draining', silent: 'not
 
 const LEASES = { valid: 'lease valid', lapsed: 'lease not renewed', waiting: 'waiting for a lease' }
 
-/** How full a node is. Nothing is shown while the cluster uses no weights. */
+/** Shows how full a node is. Nothing is shown while the cluster uses no weights. */
 function loadBar({ load, capacity }) {
   if (load === undefined || !list(state.now.nodes).some(node => node.load > 0)) return false
   if (capacity === undefined) return h('p', { class: 'load' }, `load ${number(load)}, no limit`)
@@ -104,7 +104,7 @@ function troubled(tree, shown) {
 }
 
 function allChildren(tree, render) {
-  if (!tree.by_status[filters.get(tree.path)]) filters.delete(tree.path) // the filter's button has gone with its last child
+  if (!tree.by_status[filters.get(tree.path)]) filters.delete(tree.path) // no child has that status, so the filter has no button
   const status = filters.get(tree.path)
   const count = status ? tree.by_status[status] : tree.count
   const choose = value => () => {

@@ -164,7 +164,10 @@ const resultRow = child => h('li', { key: child.path }, whyLink(child.path, chil
 const lostNodes = () => list(state.now.nodes).filter(node => node.status === 'lost')
 const lossOf = node => `${node.name} was lost at ${clock(node.since)} (${node.reason})`
 
-/** Rows for the children that the page has seen under a supervisor that has gone with its node or with a problem. */
+/**
+ * Returns rows for the children that match `text`, and whose supervisor the page has seen earlier. That supervisor must have
+ * disappeared because its node was lost, or because of a reported problem.
+ */
 function goneRows(text, found) {
   return [...state.seen.values()].filter(tree => !treeOf(tree.path)).flatMap(tree => {
     const lost = lostNodes().find(node => node.id === tree.node)

@@ -32,8 +32,9 @@ local ANSWER = { [true] = "answer" } -- clients cannot forge it, because JSON ha
 
 -- ---------------------------------------------------------------------------------------------- the child --
 
--- Each value has a unique tag. A counter would not do, because a restored or forgotten state repeats it. The
--- tag is not saved, because the record may have been changed while the child was stopped.
+-- Each value has a unique tag. A counter would not work, because its numbers would repeat after the state has
+-- been restored or forgotten. The tag is not saved, because the record may have been changed while the child
+-- was stopped.
 function M.init() return { tag = dozor.unique_id(), polls = {} } end
 
 --- Ends the waiting polls. Their followers poll again at once, and so fetch any new value.
@@ -93,7 +94,8 @@ M.before_move = answer_polls
 
 local copies = {} ---@type table<dozor.Address, dozor.dataset.Copy>
 
---- Waits for a change, and takes it. A broadcast would be simpler, but a partition could lose it.
+--- Waits until the value changes or the child ends the poll, and stores any new value in the copy. A
+--- broadcast would be simpler than polling, but a partition could lose the broadcast.
 local function poll(address, copy)
   local reply = dozor.call(address, { op = "poll", tag = copy.tag }, CALL_MS)
   if reply then
@@ -101,10 +103,12 @@ local function poll(address, copy)
   end
 end
 
---- The body of a follower. It is a plain process, because a stopping node would wait for a handler's poll.
---- It is hidden, so that it neither keeps the host running nor joins the work of the first reader.
+--- The body of a follower, the process that keeps a worker's copy current. A follower is a plain process,
+--- because a stopping node would wait for a poll that a behaviour's handler makes. A follower is hidden, so
+--- that it neither keeps the host running nor counts as a part of the first reader's work.
 local function follow(address, copy)
   -- The next test must not find this copy, but the test runner kills only the processes that are not hidden.
+  -- The follower therefore links to a visible process, and exits when that process is killed.
   if runtime_settings.get "is_testing" then dozor.spawn(dozor.sleep, { "infinity" }, { link = true }) end
 
   repeat
@@ -129,7 +133,7 @@ end
 local function is_kept(copy) return copy and dozor.alive(copy.keeper) end
 
 --- Returns a copy whose keeper has begun to fetch the value. `spawn` waits, so several readers may get here
---- at once. They all receive the first one's copy, and the worker fetches the value only once.
+--- at once. They all receive the first reader's copy, and the worker fetches the value only once.
 local function begin_copy(address)
   local copy
   check.text("address", address)

@@ -174,7 +174,7 @@ function M.node()
   }
 end
 
---- Returns the sum of the weights on this node, and its limit.
+--- Returns this node's load, which is the sum of its children's weights, and its capacity.
 ---@return { load: integer, capacity: integer? }
 function M.load()
   local load, capacity = core.load()
@@ -190,7 +190,8 @@ end
 ---@field dropped? integer
 ---@field series { labels: string[], cells: number[] }[]
 
-local has_had_load = false -- then the gauge exists, and must also show a load of 0
+-- Once the node has had a load, the load's gauge exists, and must be updated even if the load returns to 0.
+local has_had_load = false
 
 --- Returns the metrics of the servers, the store and the program. Only a shared store's lease can expire.
 ---@return dozor.inspect.Metric[]

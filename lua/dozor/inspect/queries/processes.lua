@@ -78,7 +78,8 @@ local function sample()
   return seen, samples
 end
 
---- Adds what each program uses to the score of its process, and lists that process if necessary.
+--- Adds each external program's memory or CPU time to the score of the dozor process that runs the program.
+--- Appends up to `limit` such processes that are not in the list yet.
 ---@param scores table<dozor.Pid, number>
 local function add_programs(list, scores, limit)
   for _, info in ipairs(list) do
@@ -144,8 +145,9 @@ end
 ---@field score number
 ---@field child? string its path, if it is supervised
 
---- Returns the top processes, ranked by mailbox, memory, handled (messages per second) or cpu. A
---- program counts for its process. `modules` has the bytes of the large modules, in a ranking by memory.
+--- Returns the top processes, ranked by mailbox, memory, handled (messages per second) or cpu. An external
+--- program's usage counts for the process that runs it. In a ranking by memory, `modules` has the sizes of
+--- the large modules, in bytes.
 ---@param args { by: string, limit: integer }
 ---@return { count: integer, list: dozor.inspect.RankedProcess[], silent: integer, modules: table? }
 function M.processes(args)

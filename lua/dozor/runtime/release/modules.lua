@@ -492,8 +492,9 @@ local function hide_environments()
 end
 ---@diagnostic enable: duplicate-set-field
 
---- Returns a searcher that pins the worker when it finds a C module. `require` cannot do that, because it
---- sees a Lua function if another searcher has wrapped the loader.
+--- Returns a searcher that pins the worker to its OS thread when `searcher` finds a C module. `require`
+--- cannot detect a C module itself, because it sees a Lua function if another searcher has wrapped the
+--- loader.
 local function pinning(searcher)
   return function(name)
     local found = searcher(name)
@@ -530,7 +531,8 @@ function M.install(standard_require)
   observe_files()
   hide_environments()
 
-  -- The FFI can call foreign code. dozor's own modules call none that has thread-local state.
+  -- The FFI can call foreign code that has thread-local state, so requiring it pins the worker. dozor's own
+  -- modules call no such code, and get a `require` that does not pin.
   rawset(getfenv(1), "require", function(name) return require_by(nil, name) end)
   return function(name)
     if name == "ffi" then core.pin_worker() end

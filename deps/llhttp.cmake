@@ -25,7 +25,7 @@ if(NOT LLHTTP_SYSTEM_LIBRARY)
   set(LLHTTP_LICENSE ${llhttp_root}/usr/share/doc/libllhttp-dev/copyright)
 endif()
 
-# Like Debian's archive of luv, it refers to `stderr` in a way that a shared library cannot: see lua.cmake.
+# Like Debian's archive of luv, the archive of llhttp refers to `stderr` in a way that a shared library cannot: see lua.cmake.
 set(LLHTTP_ARCHIVE ${PROJECT_BINARY_DIR}/deps/libllhttp.a)
 add_custom_command(OUTPUT ${LLHTTP_ARCHIVE}
   COMMAND ${CMAKE_OBJCOPY} --redefine-sym stderr=dozor_stderr ${LLHTTP_SYSTEM_LIBRARY} ${LLHTTP_ARCHIVE}

@@ -44,7 +44,7 @@ add_custom_command(OUTPUT ${PROJECT_BINARY_DIR}/deps/lua_cjson.c
   DEPENDS ${cjson_source}/lua_cjson.c ${cjson_patches} VERBATIM)
 dz_lua_module(cjson ${PROJECT_BINARY_DIR}/deps/lua_cjson.c ${cjson_source}/strbuf.c ${cjson_source}/fpconv.c)
 target_include_directories(dz_cjson PRIVATE ${cjson_source})
-target_compile_options(dz_cjson PRIVATE -fgnu89-inline) # its meaning of `extern inline`
+target_compile_options(dz_cjson PRIVATE -fgnu89-inline) # lua-cjson relies on the GNU89 meaning of `extern inline`
 set(CJSON_LICENSE ${cjson_source}/LICENSE)
 
 # Debian's archive of luv is made for programs. One thing keeps it out of a shared library: it takes `stderr` directly from the

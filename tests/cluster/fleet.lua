@@ -26,7 +26,7 @@ local function running_feeds(lost)
   return count == FEEDS and feeds
 end
 
---- Waits until a feed has frames from its C decoder, and has this opinion of their rate.
+--- Waits until a feed has frames from its C decoder, and its watcher reports this value of `is_slow`.
 local function await_feed(id, is_slow)
   wait_until(("%s %s slow"):format(id, is_slow and "is" or "is not"), function()
     local status = evaluate(hosts.small, ('dozor.call(dozor.address("feeds", %q, "watcher"), "status")'):format(id))

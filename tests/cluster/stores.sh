@@ -347,7 +347,7 @@ run_beside_stale_copy() {
   root=b
   start_nodes "with the supervisor beside the copy" a b c
 
-  # `dozor state keep` is the way out, and accepts the loss of the later changes.
+  # `dozor state keep` makes b use its stale copy, and accepts the loss of the later changes.
   kill_cluster
   on b "$dozor" state keep >/dev/null || fail "dozor state keep fails"
   acknowledged=1

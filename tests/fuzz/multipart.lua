@@ -1,6 +1,6 @@
---- multipart.lua - the checks of multipart.c. An input is one byte for the size of the pieces and for the limits, a content
---- type, a line feed, and a body. A form may raise only `invalid_input` and `too_large`, an accepted one is within its
---- limits, and the pieces must not change the result. The body is also decoded as a URL-encoded form.
+--- multipart.lua - the checks of multipart.c. An input consists of one byte that selects the size of the pieces and the limits, a
+--- content type, a line feed, and a body. Parsing may raise only `invalid_input` and `too_large`, an accepted form must be within
+--- its limits, and the size of the pieces must not change the result. The body is also decoded as a URL-encoded form.
 
 jit.off() -- compiled code calls no hooks
 package.path = ...

@@ -87,7 +87,7 @@ weights_and_capacities_are_checked() {
   refused "children[1].weight" "an integer from 0 to 1000000000"
 
   config 'supervisors = { one { behavior = "meter" } }' 'attributes = { capacity = "large" }'
-  accepted # without weights, it is an attribute like any other
+  accepted # without weights, capacity is an attribute like any other
   config 'supervisors = { one { behavior = "meter", weight = 1 } }' 'attributes = { capacity = "large" }'
   refused 'the attribute capacity of node north limits this weight, so it must be an integer from 0 up; got "large"'
 

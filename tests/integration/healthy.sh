@@ -15,7 +15,7 @@ start_node() {
 
 is_complete() { "$dozor" status --expect-nodes "${#pids[@]}" >"$work/status.log" 2>&1; }
 
-# True if the report's only problems are checks that a busy machine has not finished. It then gives no verdict.
+# True if the report's only problems are checks that a busy machine has not finished. Such a report proves nothing.
 is_unfinished() {
   grep -q 'check_failed .* in time' <<<"$1" && ! grep -E '^  (degraded|down) ' <<<"$1" | grep -qv 'check_failed .* in time'
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Without any option, no load of clients takes all of a container's memory, and the node recovers from each.
-# The container is imitated by a private /sys/fs/cgroup, and the kernel's record of the node's peak stands for a kill.
+# Even without any memory option, clients cannot make a node use all of its container's memory, and the node recovers from each
+# load. A private /sys/fs/cgroup imitates the container. Nothing enforces that limit, so a peak above it counts as a kill by the
+# kernel.
 # With CGROUP, the nodes run in that real group of cgroup v2 instead. WORKERS is their number of workers.
 if [ -z "${IN_NAMESPACE:-}" ]; then
   unshare --net --mount true 2>/dev/null || { echo "skipped: it needs root"; exit 77; }
@@ -16,7 +17,7 @@ LIMIT_MB=96
 # Only a real group counts the sockets' buffers.
 [ -n "${CGROUP:-}" ] || echo 4096 16384 65536 >/proc/sys/net/ipv4/tcp_wmem
 
-# contained COMMAND...: replaces the shell. Only this command sees the limit.
+# contained COMMAND...: replaces the shell with the command, and only that command sees the memory limit.
 contained() {
   local bytes=$((LIMIT_MB << 20))
   if [ -n "${CGROUP:-}" ]; then
@@ -30,7 +31,7 @@ get() { curl -sf -m $((30 * time_scale)) "127.0.0.1:$1"; }
 is_alive() { ! has_exited "$node" || fail "the node has been killed"; }
 is_up() { is_alive && [ "$(get 8080/)" = up ]; }
 
-# Appends each new peak of what the kernel cannot drop from the real group to $work/peaks, in bytes.
+# Watches the real group's memory that the kernel cannot reclaim, and appends each new peak to $work/peaks, in bytes.
 watch_group() {
   local key value used peak=0
   while :; do

@@ -178,7 +178,7 @@ LUA
   [ "$(grep -c "worker lost" "$work/err.log")" -eq 0 ] || fail "a worker was lost"
 }
 
-# The worker is lost while the file is in the send queue, and then while the connection has not seen the reply yet.
+# There are two cases: the worker is lost while the file is in the send queue, or before the connection has seen the reply.
 a_lost_worker_closes_the_files_of_its_downloads() {
   truncate -s 100M "$work/big"
   write behaviors/site.lua <<'LUA'

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # visits.sh DOZOR - what Lua code can see of a thread that runs another worker (core/sched/visit.h). Each case begins with
-# many short requests, so that the interesting one is a visit.
+# many short requests, so that the request under test runs during a visit.
 dozor="$1"
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 export ASAN_OPTIONS="detect_leaks=0${ASAN_OPTIONS:+:$ASAN_OPTIONS}" # a lost worker leaves its memory behind on purpose
@@ -76,8 +76,8 @@ run_script() { # run_script [OPTION...] <SOURCE
   expect out "done"
 }
 
-# A series is repeated until it has been cheap once, because a busy machine adds sleeps. Without visits, each
-# operation would sleep at least once.
+# A series of operations is repeated until it causes few sleeps once, because a busy machine adds sleeps. Without visits, each
+# operation would put a thread to sleep at least once.
 short_requests_put_no_thread_to_sleep() {
   grep -qE '__(asan|tsan)_init' "$dozor" && return 0 # a sanitizer makes the rounds too long for visits
   run_script --spin-us 0 <<'LUA'

@@ -62,8 +62,8 @@ local function is_possible(case)
 end
 
 --- Durable workers take every combination. To save time, the other codes vary either the tree or their life.
---- What a strategy does to siblings is tried only with a listed, durable worker, and a weight only with a permanent,
---- durable worker that runs.
+--- What a strategy does to siblings is tried only with a listed, durable worker. A weight is tried only with a permanent, durable
+--- worker that is running.
 local function is_redundant(case)
   local is_usual = case.code == "durable" and case.restart == "permanent" and case.state == "running"
   if case.mass == "heavy" and not is_usual then return true end

@@ -10,7 +10,8 @@ local M = {}
 local MIB = 2 ^ 20
 local ROUTER_BYTES, LINK_BYTES, PROGRAM_BYTES = 256 * MIB, 32 * MIB, 16 * MIB
 
--- Each job exceeds its receiver's mailbox. The lowered limits are the smallest for which senders pause from half.
+-- Each job exceeds its receiver's mailbox. The mailbox limits are lowered to the smallest values at which senders still begin to
+-- pause when the mailbox is half full.
 local SMALL = { count = 2500, bytes = 10, batch = 50, limit = { messages = 2100 }, per_pause = 10, pause_ms = 1 }
 local LARGE = { count = 170, bytes = 2 * MIB, batch = 3, limit = { bytes = 130 * MIB }, per_pause = 1, pause_ms = 20 }
 local LARGE_LINES = { count = 40, bytes = MIB / 2, batch = 4, per_pause = 1, pause_ms = 2 }
@@ -30,8 +31,8 @@ local function new_random(text)
   end
 end
 
---- Large messages are costly. About every second condition has them for one sender to an address, whose router they can fill, and to
---- a program. Few other cells have them.
+--- Chooses the size of a cell's messages. Large messages are costly, so few cells have them. For about every second condition,
+--- one sender is chosen that sends large messages to an address, where they can fill the router, and to a program.
 local function size_of(cell, random)
   local chosen = senders[new_random(cell.condition)(1, 2 * #senders)]
   if cell.destination == "program" then
@@ -42,7 +43,7 @@ local function size_of(cell, random)
   return (cell.sender == chosen or not core.simulated) and LARGE or SMALL
 end
 
---- Returns the most messages that may be on their way at once, which stands for the memory that the cell may use.
+--- Returns the most messages that may be in transit at once. That number serves as the limit on the cell's memory.
 local function most_waiting(cell, size)
   local is_calm = not (cell.plan.slow_ms or cell.is_absent or cell.sender.cannot_pause or cell.sender.name == "init")
   local share = is_calm and 0.5 or 1.25 -- senders pause at half for a receiver that keeps up

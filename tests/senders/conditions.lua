@@ -11,10 +11,10 @@
 
 local core = require "dozor.core"
 
---- A message that the receiver gets while its sender is pausing.
+--- Returns the number of a message that the receiver gets while its sender is pausing.
 local function early_message(cell, random) return random(2, cell.count / 10) end
 
---- Returns the number of messages before the gate, if the cell gets one.
+--- May give the cell a `gated_batch`. If it does, returns the number of messages before that batch.
 local function add_gate(cell, random)
   if cell.is_program or random(1, 3) == 1 and core.simulated then return nil end
   cell.gated_batch = math.ceil(cell.count / 10 / cell.batch) + 1

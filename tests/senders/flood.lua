@@ -22,7 +22,7 @@ local function message(job, n, sender)
   return { method = "note", params = { n = n, at = M.now(), sender = sender, pad = pads[job.bytes] } }
 end
 
---- A bystander's message would let the router run, so none follows a fatal message.
+--- Whether a message for a bystander follows message `n`. Such a message would let the router run, so it never follows a fatal message.
 local function has_bystander(job, n)
   if job.fatal_message then return n <= M.BYSTANDERS end
   return n % (job.count / M.BYSTANDERS) == 0

@@ -1,6 +1,6 @@
 --- judge.lua - the rules that every cell must follow. A record is what run.lua has collected:
 ---   got          the messages in the order of their arrival, as { number, time of sending, time of arrival }
----   bystanders   how many of those have had their message
+---   bystanders   how many bystanders (flood.lua) have received their message
 ---   called       the outcome of the receiver's call to its sender
 ---   sending_ms   how long the sender has taken
 
@@ -20,7 +20,7 @@ local function check_losses(cell, got)
   end
 end
 
---- Counts, at each arrival, the later arrivals that had been sent before it.
+--- At each arrival, counts the messages that had been sent but had not arrived yet, and checks that count against the cell's limit.
 local function check_memory(cell, got)
   local sent = 0
   for i, arrival in ipairs(got) do

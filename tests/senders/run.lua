@@ -55,7 +55,7 @@ local function read_log(cell, record)
   file:close()
 end
 
---- Returns nil if the condition is still false after PATIENCE_MS, which the judge then explains.
+--- Waits until the condition is true. Returns nil after PATIENCE_MS, and leaves it to judge.lua to report what is missing.
 local function wait_for(cell, record, condition)
   return wait.poll(function()
     read_log(cell, record)

@@ -422,7 +422,7 @@ describe("http_server", function()
     local sup = dozor.supervisor.start { name = "spec_site", children = { child } }
     local port = http_server.port "spec_http"
     local function figures() return require("dozor.inspect.work").of_node().work.spec_site end
-    wait_until(function() return figures() and figures().finished == 1 end) -- the call for the port counts after its reply
+    wait_until(function() return figures() and figures().finished == 1 end) -- the call for the port is counted only after its reply
     equal((get(client.connect(port), "/crash")), 500)
     wait_until(function() return figures().failed == 1 end)
     equal((get(client.connect(port), "/")), 200)

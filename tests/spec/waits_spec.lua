@@ -81,7 +81,7 @@ describe("receive", function()
   end)
 
   it("by fields takes the oldest match, whatever earlier receives have skipped or removed", function()
-    local ending = ("z"):rep(40) -- only the end of a long word is remembered
+    local ending = ("z"):rep(40) -- a worker remembers only the end of a long string that it has searched for
     local tags, seed = { "red", "green", "re", "", "a" .. ending, "b" .. ending }, 1
     local function draw(count)
       seed = seed * 16807 % 2147483647

@@ -18,7 +18,7 @@ function M.init(id)
   return { id = id, decoder = dozor.address("feeds", id, "decoder"), measured_at = dozor.now() }
 end
 
---- Only a worker's first read can fail, for example if the dataset is failing over at the same time.
+--- Only a worker's first read of the dataset can fail, for example if the dataset is failing over at the same time.
 local function min_fps()
   local ok, limits = pcall(dataset.get, LIMITS)
   return ok and limits and limits.min_fps or DEFAULT_MIN_FPS

@@ -15,7 +15,7 @@ test.stub("decoder", {
 
 local FEEDS = config.shared_supervisors[2].children
 
---- Starts a node for each of the config's, and the supervisors. Returns the nodes' ids by name.
+--- Starts a simulated node for each node of the config, and then the supervisors. Returns the nodes' ids by name.
 local function start_fleet()
   local nodes = {}
   for _, node in ipairs(config.nodes) do
@@ -37,7 +37,7 @@ local function loads()
   return sums
 end
 
---- Waits until these nodes together carry `total`, and returns all loads.
+--- Waits until the loads of these nodes add up to `total`, and returns the loads of all nodes.
 local function await_load(total, ...)
   local nodes = { ... }
   return test.eventually(function()

@@ -29,7 +29,7 @@ function Keeper:refuse(order) return dozor.reject { code = "refused", detail = s
 
 function Keeper:use() return observe.use { slots = self.slots, calls = self.calls } end
 
---- Changes another entity, and may then fail. dozor repeats it as a call, a durable message or an alarm.
+--- Changes another entity, and may then fail. The job arrives as a call, a durable message or an alarm, which dozor repeats.
 function Keeper:work(job)
   dozor.ref("ledgers", job.ledger, HOUR_MS):note { job = job.label, given = job.value, kept = self.slots[job.slot] }
   director.pass(job.label, dozor.self())
@@ -53,7 +53,7 @@ function Keeper:start_timers(order)
   table.insert(self.timers, timers)
 end
 
---- Cancels the timers of each `start_timers`, perhaps except the latest. Returns how many of them were pending.
+--- Cancels the timers of each `start_timers`, except those of the latest call if `spares_latest`. Returns how many were pending.
 function Keeper:cancel_timers(spares_latest)
   local count = 0
   for i = 1, #self.timers - (spares_latest and 1 or 0) do

@@ -8,9 +8,9 @@ local M = {}
 
 ---@class restart.Run
 ---@field labels table<string, string> by the text of each pid, ref and timer handle
----@field faults table<string, string> by the label of some work, what ends its first attempt
+---@field faults table<string, string> the fault that ends the first attempt of a piece of work, by the work's label
 ---@field has_passed table<string, true> the labels of the work whose first attempt has changed another entity
----@field requests table<string, fun(is_changed?: boolean): any> by the label of its step, sends a request with an id again
+---@field requests table<string, fun(is_changed?: boolean): any> functions that repeat a request with an id, by the step's label
 ---@field is_restarting? boolean
 
 ---@type restart.Run

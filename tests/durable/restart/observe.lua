@@ -21,7 +21,7 @@ local function outcome_of(fn, ...)
   return "raises " .. (type(result) == "table" and result.code or "an error")
 end
 
---- What the metatable of a table adds to it.
+--- Describes the behaviour that a table gets from its metatable.
 local function behaviour_of(object)
   local metatable = getmetatable(object)
   if metatable == JSON_LIST and next(object) ~= nil then metatable = nil end -- guarantees.md: a restored list has this mark
@@ -36,7 +36,7 @@ local function behaviour_of(object)
   }, ", ")
 end
 
---- How the value of a field with each name is used.
+--- The function that `M.use` applies to a field's value, by the field's name.
 local USES = { monitor = dozor.demonitor, timer = dozor.cancel_timer }
 
 function USES.echo(pid) return dozor.call(pid, "hello") end

@@ -66,8 +66,8 @@ end
 
 -- ------------------------------------------------------------------------------------------------------------------- request ids
 
---- Sends a request that `M.again` can repeat. The sender computes the digest of an `enqueue`, so that one comes from the keeper's
---- node, which may have forgotten the hosts of its pids.
+--- Sends a request that `M.again` can repeat. The digest of an `enqueue` is computed by its sender, so an `enqueue` is sent from
+--- the keeper's node. After a restart, that node may have forgotten the hosts of the pids in the message.
 function M.with_id(step, run)
   local value = values.build(step.recipe)
   local order = step.sender == "build" and { recipe = step.recipe } or { value = value }

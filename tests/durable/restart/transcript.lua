@@ -19,7 +19,8 @@ local function add_lines(lines, seen, path)
   end
 end
 
---- Returns the sorted lines for a step's result, which it consumes. A field `facts` has what observe.lua has found elsewhere.
+--- Returns the sorted lines for a step's result, and may modify that result. A field `facts` contains the facts that observe.lua
+--- has collected in another process.
 ---@param seen any
 ---@param labels table<string, string> replace the pids, refs and timer handles
 ---@return string[]

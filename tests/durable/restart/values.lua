@@ -62,7 +62,8 @@ function M.LEAVES.set_of_pids(recipe)
   return { [new_pid(recipe, false)] = true, [labelled({ label = recipe.label .. " remote" }, director.spawn_echo())] = true }
 end
 
--- A monitor and a timer end with their process or their node, so only those that have ended are the same in both runs.
+-- A monitor and a timer end with their process or their node, so only a monitor or timer that has already ended behaves the same
+-- in both runs.
 function M.LEAVES.monitor(recipe)
   local ref = dozor.monitor(director.spawn_echo())
   dozor.demonitor(ref)
@@ -77,7 +78,8 @@ end
 
 function M.LEAVES.address(recipe) return { address = dozor.address("ledgers", pick(recipe, { "a", "b c", "<ü>" })) } end
 
---- A reference cannot be sent or saved, so a value can have only its text, and the error that says so.
+--- A reference cannot be sent or saved, so the value contains only the reference's text, and the error from an attempt to send
+--- it.
 function M.LEAVES.reference(recipe)
   local reference = pick(recipe, { dozor.ref, dozor.queue })("ledgers", "a")
   return { tostring(reference), error_of(dozor.send, "nobody", reference) }

@@ -5,7 +5,7 @@ local dozor = require "dozor"
 local test = require "dozor.test"
 
 local LARGE = ("x"):rep(2e6)
-local CHILDREN = 4 -- one in 16 shares a lane with the sender, and so keeps the order by chance
+local CHILDREN = 4 -- one child in 16 shares a lane with the sender, and so gets its messages in order by chance
 
 --- Starts listeners on another node. Returns a table of functions for each, which send to it in the various ways.
 local function start_listeners()

@@ -69,7 +69,7 @@ end)
 
 local digest = core.digest
 
---- Runs `fn` while this worker, on which all the children below run, computes the digests that the node above would.
+--- Runs `fn` while this worker, which runs all the children below, computes digests as the node of 1.2.0 did.
 local function as_old_node(fn)
   function core.digest(value, is_saved) return digest(value, is_saved, LIVE_HOST) end
   local ok, err = pcall(fn)

@@ -163,7 +163,7 @@ end
 test("the order of keys does not make an alarm's message another one", function()
   local first, second = { cents = 5 }, require "table.new"(0, 256)
   for i = 1, 20 do
-    first[i * 1000], second[i * 1000] = true, true -- unlike those of strings, these hashes are the same in every run
+    first[i * 1000], second[i * 1000] = true, true -- unlike strings, numbers have the same hashes in every run
   end
   second.cents = 5
   assert(core.pack(first) ~= core.pack(second))

@@ -32,7 +32,7 @@ for kind, start in pairs(STARTS) do
     test.equal(call(timer), { true })
   end)
 
-  -- After a rollback, a node of 1.2 raises an error for any other handle.
+  -- After a rollback, a node of 1.2 raises an error for any handle that is not a ref.
   test(kind .. " gets refs as handles, also in init", function()
     start()
     local timers = call "start"

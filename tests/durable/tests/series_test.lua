@@ -8,7 +8,7 @@ local S = dozor.supervisor
 
 local defined = {} -- by name
 
---- Performs { name, method, number, label }.
+--- Updates a metric. `what` is { the metric's name, a method, a number, a label }.
 local function update(what) defined[what[1]][what[2]](defined[what[1]], what[3], what[4] and { id = what[4] }) end
 
 dozor.behaviors.register("writer", {

@@ -219,7 +219,7 @@ test("room that is reserved for a move is freed when the old node is lost", func
   S.start_shared { name = "shared", children = {} }
   S.start_child("shared", { id = "x", behavior = "slow_to_stop", weight = 5, node_selector = { node = old } })
 
-  -- The request comes from the old node, because any other would repeat it after the loss.
+  -- The request comes from the old node, because any other node would repeat the request after the old node is lost.
   dozor.cast(coordinator.pid(old), { "unit", { "restart", { name = "shared", id = "x", to = new } } })
   await(function() return exact_load(new) == 5 end)
   test.equal(S.child("shared", "x").node_id, old)

@@ -113,7 +113,7 @@ test("items, taken signals and the version survive a replay, and a repeated wait
   W.ended()
 
   repair()
-  test.raises("the signal 'grant' and 1 more", retry_from, "grant") -- its last use
+  test.raises("the signal 'grant' and 1 more", retry_from, "grant") -- the retry begins at the last step of that name
   retry_from("grant", "drop")
   dozor.sleep(5000)
   test.equal(W.get().workflow, { status = "waiting", step = "grant" })

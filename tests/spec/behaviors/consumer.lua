@@ -1,7 +1,7 @@
 --- consumer.lua - counts casts, and takes 1 ms for every `per_ms` of them. It passes each on to `next`, until it has had `most`.
 --- Its start takes `start_ms`, and calls `asks`. It takes `wait_ms` more for each of its first `waits` casts, and `call_ms` for a call.
---- It passes on `copies` of each cast, and calls `asks_each` about each, or about the first `asks_first`. It calls `asks_for_calls`
---- about each call.
+--- It passes on `copies` copies of each cast. It calls the process `asks_each` for each cast, or only for the first `asks_first`
+--- casts. It calls the process `asks_for_calls` for each call.
 
 local dozor = require "dozor"
 

@@ -9,7 +9,7 @@ local remember, remembered = dozor.sim.remember, dozor.sim.remembered
 local M = {}
 
 --- `least_weight` is a lower bound, because `ensure_child` may change the weight of a running child. The sum of these
---- bounds does not depend on the node's own count.
+--- bounds is computed here, independently of the load that the node counts.
 function M.init(least_weight)
   remember("weight " .. dozor.self(), least_weight)
   local notes, sum = remembered(), 0

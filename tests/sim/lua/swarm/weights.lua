@@ -14,7 +14,7 @@ local SELECTORS = { "hash", "least_loaded", "round_robin" }
 local FEEDS = 8
 local KEPT_FEEDS = 2 -- see `leave_reservations`
 local RECOVERY_MS = 10000
-local LOOKS = 5 -- a pending child may start during one look at the load, but a leak stays
+local LOOKS = 5 -- checks of the load; a pending child that starts may spoil one check, but a leak fails all of them
 
 local M = {}
 
@@ -59,8 +59,9 @@ local ACTIONS = {
   dry_run,
 }
 
---- A reservation that leaks in the storm rarely lasts, because the child's start or a node's restart ends it. So
---- make room after the storm, and have it reserved for moves that never happen. The child "restless" wants to move.
+--- A reservation that leaks in the storm rarely lasts, because the child's start or a node's restart ends it. This function
+--- therefore frees room after the storm, and makes dry runs that reserve the room for moves that never happen. The child
+--- "restless" has the selector round_robin, which keeps choosing other nodes.
 local function leave_reservations()
   dozor.sleep(RECOVERY_MS)
   for number = KEPT_FEEDS + 1, FEEDS do

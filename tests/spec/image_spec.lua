@@ -114,6 +114,17 @@ it("an unchanged state keeps its image, also if another state has the same layou
   truthy(next_value == value and rawequal(next_image, image))
 end)
 
+it("a state with a removed key keeps its image, and a key that returns is noticed", function()
+  local state = new_state(100)
+  state.rows[9].name = nil
+  local turn = turns_of(state)
+  local value, image = settle(turn)
+  truthy(image and rawequal(select(2, turn()), image))
+
+  state.rows[9].name = "back"
+  truthy(turn() ~= value)
+end)
+
 it("a state has no image if it is small, mostly empty, or can change without an assignment", function()
   local boxed, weak, sparse = new_state(100), new_state(100), new_state(100)
   boxed.extra = ffi.new("int64_t", 5)

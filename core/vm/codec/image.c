@@ -19,16 +19,10 @@ static tvalue metatable_of(const GCtab *t)
     return tabref(t->metatable) ? tvalue_of_table(tabref(t->metatable)) : TVALUE_NIL;
 }
 
-/* Returns both sizes as one number. The hash part has a power of two of nodes, so its exponent suffices. */
+/* Returns both sizes in one slot. The highest bit is clear, so the collector takes the slot for a number. */
 static tvalue sizes_of(const GCtab *t)
 {
-    return tvalue_of_number((double)t->asize * 32 + __builtin_ctz(t->hmask + 1));
-}
-
-/* The key of an empty node may have been freed. */
-static tvalue live_key(const Node *n)
-{
-    return n->key.u64 | -(tvalue)(n->val.u64 == TVALUE_NIL); /* nil has all bits set */
+    return (tvalue)t->hmask << 32 | t->asize;
 }
 
 static void add_entry(struct drawing *d, const GCtab *t)
@@ -47,8 +41,10 @@ static void add_entry(struct drawing *d, const GCtab *t)
     for (uint32_t i = 0; i < t->asize; i++)
         *at++ = tab_array(t)[i];
     for (uint32_t i = 0; i <= t->hmask; i++) {
-        (at++)->u64 = live_key(&tab_nodes(t)[i]);
-        *at++ = tab_nodes(t)[i].val;
+        const Node *n = &tab_nodes(t)[i];
+        (at++)->u64 =
+            tvisnil(&n->val) ? TVALUE_NIL : n->key.u64; /* an empty node's key may have been freed */
+        *at++ = n->val;
     }
 }
 
@@ -98,18 +94,22 @@ tvalue image_new(lua_State *L, const GCtab *state, size_t max_slots)
 bool image_matches(const GCtab *image, const GCtab *state)
 {
     const TValue *at = tab_array(image), *end = at + image->asize;
-    tvalue differences = at[HEAD_TABLE].u64 ^ tvalue_of_table(state);
+    if (at[HEAD_TABLE].u64 != tvalue_of_table(state))
+        return false;
 
-    while (!differences && at < end) {
+    while (at < end) {
         const GCtab *t = tvalue_address(at[HEAD_TABLE].u64);
         if (at[HEAD_METATABLE].u64 != metatable_of(t) || at[HEAD_SIZES].u64 != sizes_of(t))
             return false;
         at += HEAD_SLOTS;
 
-        for (uint32_t i = 0; i < t->asize; i++, at++)
-            differences |= at->u64 ^ tab_array(t)[i].u64;
+        for (const TValue *item = tab_array(t), *after = item + t->asize; item < after; item++, at++)
+            if (at->u64 != item->u64)
+                return false;
+
         for (const Node *n = tab_nodes(t), *last = n + t->hmask; n <= last; n++, at += 2)
-            differences |= (at[0].u64 ^ live_key(n)) | (at[1].u64 ^ n->val.u64);
+            if (at[1].u64 != n->val.u64 || (at[0].u64 != n->key.u64 && !tvisnil(&n->val)))
+                return false;
     }
-    return !differences;
+    return true;
 }

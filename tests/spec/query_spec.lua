@@ -182,6 +182,24 @@ for _, name in ipairs { "unindexed", "indexed" } do
   end, 300000)
 end
 
+it("= finds exactly the records with a string, wherever else its text occurs", function()
+  local texts = {
+    "open", "Open", "reopen", "opened", 'open"', '"open', "a*", "a?", "[a]", "*", "a-c", "ann@example.com", "a/b", "tab\ta", "éa",
+    "\\a", "it's", ("x"):rep(40), "y" .. ("x"):rep(39),
+  }
+  with("texts", "unindexed", function(put)
+    for i, text in ipairs(texts) do put("r" .. i, { a = text, b = texts[i % #texts + 1], n = { open = text } }) end
+
+    for i, text in ipairs(texts) do
+      for _, field in ipairs { "a", "n.open" } do
+        local where = { { field, "=", text } }
+        equal({ text, ids_of(dozor.query("texts", { where = where })) }, { text, { "r" .. i } })
+        equal(dozor.count("texts", where), 1)
+      end
+    end
+  end)
+end)
+
 --- SQLite 3.40.1 rounds each of these differently in SQL and in JSON.
 local HARD_NUMBERS = { -23.680396, -1.952681, 1.848024, 7.545404, 46.407667, 1790152990.305776, 1796912145.401106 }
 

@@ -53,8 +53,8 @@ function M.read(read, options)
       row.seq = saved.seq
       row.at = saved.at
 
-      rename_flag(row)
-      if row.is_truncated then
+      if row.is_cut then
+        rename_flag(row)
         for _, change in pairs(row.changes or {}) do
           rename_flag(change)
         end

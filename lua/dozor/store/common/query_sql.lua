@@ -15,6 +15,7 @@ local M = {}
 ---@field plain_value fun(field: string[]): string cheaper than the second expression, and equal to it for the
 ---   types in `plain_types`, but unable to use an index. Any other value is no string, or is its JSON text
 ---@field plain_types table<string, true>
+---@field may_contain? fun(text: string): string? a cheap test, which every state with that string passes
 ---@field position fun(value: any): string, string their values for a scalar or nil, as constants
 ---@field bytes fun(hex: string): string a literal
 ---@field has_no_slash fun(from: integer): string true if the key has no "/" from that byte on
@@ -43,7 +44,7 @@ end
 --- Replaces the columns `header` and `state` of a row with the record's `value`, and returns the row.
 function M.with_value(row)
   row.value = row.state and core.record_from_json(row.header, row.state)
-  row.is_deferred = row.is_deferred or nil
+  if row.is_deferred == false then row.is_deferred = nil end
   if row.receipts == false then row.receipts = nil end
   if row.has_requests == false then row.has_requests = nil end
   if row.interrupted_at == false then row.interrupted_at = nil end
@@ -112,10 +113,10 @@ local function has_state(dialect)
   return ("nullif(header, '%s') IS NOT NULL"):format(dialect.build)
 end
 
---- The condition of a supervisor's indexes, which every query repeats.
+--- The terms of the condition of a supervisor's indexes, which every query repeats.
 local function children_of(dialect, supervisor)
   local range = key_range(dialect, dialect.key, supervisor)
-  return ("%s AND %s AND %s"):format(range, dialect.has_no_slash(#supervisor + 2), has_state(dialect))
+  return { range, dialect.has_no_slash(#supervisor + 2), has_state(dialect) }
 end
 
 --- Joins the tests of a field's two expressions, such as "= 4". The first must admit only the type `kind`.
@@ -185,12 +186,23 @@ local function condition_sql(dialect, condition)
   return ("%s > %s AND %s < %s AND %s %s %s"):format(first, below, first, above, first, operator, a)
 end
 
+--- Returns a test that rejects most states without parsing them, or nil if the condition has no such test.
+local function quick_test(dialect, condition)
+  local value = condition.values[1]
+  local needs_string = condition.operator == "=" and type(value) == "string"
+  return needs_string and condition.is_unindexed and dialect.may_contain and dialect.may_contain(value) or nil
+end
+
+--- SQLite tests the terms in their order, so the quick tests come directly after the range of keys.
 local function conditions_of(dialect, query)
-  local terms = { children_of(dialect, query.supervisor) }
+  local terms = children_of(dialect, query.supervisor)
   if dialect.key ~= "key" and not query.order_by then
-    terms[2] = key_range(dialect, "key", query.supervisor)
+    table.insert(terms, key_range(dialect, "key", query.supervisor))
   end
+
   for _, condition in ipairs(query.where) do
+    local test = quick_test(dialect, condition)
+    if test then table.insert(terms, 2, test) end
     table.insert(terms, condition_sql(dialect, condition))
   end
   return terms
@@ -296,7 +308,7 @@ function M.create_index(dialect, prefix, index)
     M.index_name(prefix, index) .. (dialect.build and "_" .. dialect.build or ""),
     prefix,
     table.concat(columns, ", "),
-    children_of(dialect, index.supervisor)
+    table.concat(children_of(dialect, index.supervisor), " AND ")
   )
 end
 

@@ -165,9 +165,18 @@ static int printable(lua_State *L)
     const uint8_t *s = (const uint8_t *)luaL_checklstring(L, 1, &len);
     bool is_json = lua_toboolean(L, 2);
 
+    size_t at = 0;
+    while (at < len && ((s[at] >= ' ' && s[at] <= '~') || s[at] == '\n'))
+        at++;
+    if (at == len) {
+        lua_settop(L, 1);
+        return 1;
+    }
+
     luaL_Buffer b;
     luaL_buffinit(L, &b);
-    for (size_t at = 0; at < len;) {
+    luaL_addlstring(&b, (const char *)s, at);
+    while (at < len) {
         size_t n = s[at] == '\t' || s[at] == '\n' ? 1 : utf8_printable_len(s + at, len - at);
         if (n > 0) {
             for (; n > 0; n--)

@@ -162,18 +162,21 @@ function M.columns(rows, right)
     end
   end
 
-  local lines, line, at = buffer.new(), buffer.new(), 0
+  local lines, at = buffer.new(), 0
   for _, row in ipairs(rows) do
+    local owed = 0 -- spaces that are written only if a cell follows, so that no line ends with padding
     for i in ipairs(row) do
       at = at + 1
-      local room = (" "):rep(widths[i] - #names[at])
-      if right and right[i] then
-        line:put(room, names[at], "  ")
+      local name = names[at]
+      local before = right and right[i] and widths[i] - #name or 0
+      if name ~= "" then
+        lines:put((" "):rep(owed + before), name)
+        owed = widths[i] - #name - before + 2
       else
-        line:put(names[at], room, "  ")
+        owed = owed + widths[i] + 2
       end
     end
-    lines:put(line:get():match "^.*%S" or "", "\n")
+    lines:put "\n"
   end
   return lines:get()
 end

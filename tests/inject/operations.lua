@@ -18,7 +18,8 @@ end
 function M.call(n)
   local pid = dozor.spawn("echo", {}, { link = true })
   expect(dozor.call(pid, n), n)
-  expect(dozor.call_all({ pid }, n)[pid], n)
+  local replies = dozor.call_all({ "nobody", pid }, n) -- the start of the first helper is not awaited
+  expect(replies[pid], n)
   expect(dozor.info(pid).behavior, "echo")
   dozor.stop(pid)
 end

@@ -1,4 +1,5 @@
 /* events.c - Lua functions for the system processes, event types and hidden processes. */
+#include "base/err.h"
 #include "proc/request.h"
 #include "vm/codec/function.h"
 #include "vm/state/error.h"
@@ -47,6 +48,28 @@ static int spawn_hidden(lua_State *L)
     return start_on_this_worker(L, spawn_hold(&s), 1);
 }
 
+/* launch_hidden(fn) -> pid. Like spawn_hidden for a function, but does not wait for the start, and therefore
+ * does not report a start that fails. */
+static int launch_hidden(lua_State *L)
+{
+    uint8_t term[VM_FUNCTION_TERM];
+    struct spawn s = {.flags = SPAWN_HIDDEN, .timeout_ms = TIME_FOREVER};
+    luaL_checktype(L, 1, LUA_TFUNCTION);
+    function_fill_spawn(L, 1, &s, term);
+
+    struct thread *t = vm_thread(L);
+    struct msg *m = spawn_hold(&s);
+    struct pid pid = PID_NONE;
+    int err = m ? spawn_send(t, t->index, &m, &pid) : ERR_NOMEM;
+    msg_free(m);
+    if (err)
+        return vm_raise(L, err, "%s", err_text(err));
+
+    function_spawning(L, pid, 1);
+    vm_push_pid(L, pid);
+    return 1;
+}
+
 /* rank() -> "service" or "essential", or nothing if the running process may run user code */
 static int rank(lua_State *L)
 {
@@ -56,6 +79,11 @@ static int rank(lua_State *L)
 }
 
 const luaL_Reg lib_events[] = {
-    {"system", system_pid},         {"events", events_pid}, {"event_types", event_types},
-    {"spawn_hidden", spawn_hidden}, {"rank", rank},         {NULL, NULL},
+    {"system", system_pid},
+    {"events", events_pid},
+    {"event_types", event_types},
+    {"spawn_hidden", spawn_hidden},
+    {"launch_hidden", launch_hidden},
+    {"rank", rank},
+    {NULL, NULL},
 };

@@ -3,6 +3,7 @@
 
 local core = require "dozor.core"
 local sources = require "dozor.runtime.release.sources"
+local table_new = require "table.new"
 
 local M = {}
 
@@ -72,6 +73,23 @@ function M.hidden(what, args, opts)
 
   opts = opts or NO_OPTIONS
   return (M.start(what, args, opts, opts.timeout_ms or 5000, true))
+end
+
+--- `helpers` waits once for this many starts, which limits the processes that exist but have not run yet.
+local HELPERS_AT_ONCE = 64
+
+--- Runs `fn` in `count` internal processes on this worker, and returns their pids. Only the last start of
+--- each batch is awaited, so if memory runs out, an earlier process can end without having run `fn`.
+---@param fn function
+---@param count integer
+---@return dozor.Pid[]
+function M.helpers(fn, count)
+  local pids = table_new(count, 0)
+  for i = 1, count do
+    local ends_batch = i == count or i % HELPERS_AT_ONCE == 0
+    pids[i] = ends_batch and M.hidden(fn) or core.launch_hidden(fn)
+  end
+  return pids
 end
 
 --- Like `hidden`, but if `opts.name` is taken, returns the process that has the name.

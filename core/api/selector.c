@@ -129,8 +129,10 @@ static bool choose(struct dz_host *host, const struct c_selector *selector, cons
     snprintf(out, NODE_TEXT_MAX, "the selector was given invalid arguments");
     read_init(&r, s->args, s->args_len);
     if (!s->args || read_array(&r, &count) || count < 3 || read_skip(&r, &nodes, &nodes_len) ||
-        read_string(&r, &id, &id_len) || id_len >= sizeof child_id || read_uint(&r, &weight))
+        read_string(&r, &id, &id_len) || id_len >= sizeof child_id)
         return false;
+    if (read_uint(&r, &weight)) /* nil: the child has no weight */
+        weight = 0;
     memcpy(child_id, id, id_len);
     child_id[id_len] = 0;
 

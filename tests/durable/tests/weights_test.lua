@@ -311,13 +311,13 @@ test("a selector function gets the child's weight, and the load of each node", f
   local node, seen = start_node(10), {}
   S.start { name = "plain", children = { child("first", 3) } }
   local function selector(nodes, id, weight)
-    seen[id] = { weight, nodes[2].load }
+    seen[id] = { weight = weight, load = nodes[2].load }
     return node
   end
 
   S.start_child("plain", { id = "heavy", behavior = "cache", weight = 4, node_selector = selector })
   S.start_child("plain", { id = "light", behavior = "cache", node_selector = selector })
-  test.equal(seen, { heavy = { 4, 3 }, light = { 0, 7 } })
+  test.equal(seen, { heavy = { weight = 4, load = 3 }, light = { load = 7 } })
 end)
 
 test("an HTTP route answers 503 if there is no room, and a child that sleeps leaves its room", function()

@@ -439,7 +439,8 @@ static void port_close(struct conn *base)
 
 /* Ranks connection errors; the highest-ranking one is reported. A missing route ranks lowest. ECONNREFUSED
  * ranks below the other errors, because it proves that the node is gone only if no other address might reach
- * the node. */
+ * the node. ECONNRESET ranks highest, because the node's machine has answered, so the next dial need not wait
+ * for a path, whatever has happened at the other addresses. */
 static int error_rank(int status)
 {
     switch (status) {
@@ -451,6 +452,8 @@ static int error_rank(int status)
         return 1;
     case UV_ECONNREFUSED:
         return 2;
+    case UV_ECONNRESET:
+        return 4;
     default:
         return 3;
     }

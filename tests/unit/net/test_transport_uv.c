@@ -1,5 +1,6 @@
 #include "nodes.h"
 #include <arpa/inet.h>
+#include <netdb.h>
 #include <poll.h>
 #include <pthread.h>
 #include <sys/resource.h>
@@ -297,29 +298,110 @@ static void seed_is_redialled_until_it_is_up(void **state)
     world_close(&w);
 }
 
-/* The kernel closes a killed node's sockets one by one, so a dial can get into the queue of its listening socket. */
-static void a_dial_that_a_closing_listener_resets_counts_as_closed(void **state)
+/* The kernel closes a killed node's sockets one by one, so a dial can get into the queue of its listening socket.
+ * The linker (--wrap) lets a test close such a socket at an exact point of the dial. */
+static struct {
+    int fd;
+    enum { CLOSES_NEVER, CLOSES_AFTER_CONNECT, CLOSES_BEFORE_GETPEERNAME } closes;
+    unsigned unreachable_count; /* this many connects fail first, as if their host did not reply */
+} dying;
+
+#define TWO_ADDRESSES "two-addresses.test"
+
+static uint16_t open_dying_listener(void)
 {
-    (void)state;
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t len = sizeof(address);
+    dying.fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    assert_int_equal(bind(dying.fd, (struct sockaddr *)&address, len), 0);
+    assert_int_equal(listen(dying.fd, 1), 0);
+    assert_int_equal(getsockname(dying.fd, (struct sockaddr *)&address, &len), 0);
+    return ntohs(address.sin_port);
+}
+
+/* Closes the listener once the dial is in its queue, and waits until the reset has reached the dial. */
+static void reset_dial(const uv_tcp_t *dial)
+{
+    struct pollfd queued = {.fd = dying.fd, .events = POLLIN}, reset = {.events = POLLHUP};
+    assert_int_equal(uv_fileno((const uv_handle_t *)dial, &reset.fd), 0);
+    assert_int_equal(poll(&queued, 1, 10000), 1);
+
+    close(dying.fd);
+    dying.closes = CLOSES_NEVER;
+    assert_int_equal(poll(&reset, 1, 10000), 1);
+}
+
+typeof(uv_tcp_connect) __real_uv_tcp_connect, __wrap_uv_tcp_connect;
+typeof(uv_tcp_getpeername) __real_uv_tcp_getpeername, __wrap_uv_tcp_getpeername;
+typeof(getaddrinfo) __real_getaddrinfo, __wrap_getaddrinfo;
+
+int __wrap_uv_tcp_connect(uv_connect_t *req, uv_tcp_t *tcp, const struct sockaddr *address, uv_connect_cb cb)
+{
+    if (dying.unreachable_count > 0) {
+        dying.unreachable_count--;
+        return UV_EHOSTUNREACH;
+    }
+
+    int err = __real_uv_tcp_connect(req, tcp, address, cb);
+    if (dying.closes == CLOSES_AFTER_CONNECT)
+        reset_dial(tcp);
+    return err;
+}
+
+int __wrap_uv_tcp_getpeername(const uv_tcp_t *tcp, struct sockaddr *name, int *len)
+{
+    if (dying.closes == CLOSES_BEFORE_GETPEERNAME)
+        reset_dial(tcp);
+    return __real_uv_tcp_getpeername(tcp, name, len);
+}
+
+/* Resolves TWO_ADDRESSES to a list that contains 127.0.0.1 twice. */
+int __wrap_getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
+                       struct addrinfo **list)
+{
+    if (!host || strcmp(host, TWO_ADDRESSES) != 0)
+        return __real_getaddrinfo(host, service, hints, list);
+
+    int err = __real_getaddrinfo("127.0.0.1", service, hints, list);
+    return err ? err : __real_getaddrinfo("127.0.0.1", service, hints, &(*list)->ai_next);
+}
+
+static void expect_dial_to_count_as_closed(const char *host, int status)
+{
     struct world w;
     struct node a;
     world_open(&w);
     node_open(&w, &a, "a", NULL);
 
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    socklen_t len = sizeof(address);
-    struct pollfd listener = {.fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), .events = POLLIN};
-    assert_int_equal(bind(listener.fd, (struct sockaddr *)&address, len), 0);
-    assert_int_equal(listen(listener.fd, 1), 0);
-    assert_int_equal(getsockname(listener.fd, (struct sockaddr *)&address, &len), 0);
-
-    assert_int_equal(node_dial_at(&a, "b@127.0.0.1:1", "127.0.0.1", ntohs(address.sin_port)), 0);
-    assert_int_equal(poll(&listener, 1, 10000), 1);
-    close(listener.fd);
+    assert_int_equal(node_dial_at(&a, "b@127.0.0.1:1", host, open_dying_listener()), 0);
     run_until(&w, a.failures > 0);
     assert_int_equal(a.failure, REFUSAL_CLOSED);
+    assert_string_equal(a.detail, uv_strerror(status));
+
     node_close(&a);
     world_close(&w);
+}
+
+static void a_dial_that_a_closing_listener_resets_counts_as_closed(void **state)
+{
+    (void)state;
+    dying.closes = CLOSES_AFTER_CONNECT;
+    expect_dial_to_count_as_closed("127.0.0.1", UV_ECONNRESET);
+}
+
+static void a_dial_that_is_reset_just_after_it_has_connected_counts_as_closed(void **state)
+{
+    (void)state;
+    dying.closes = CLOSES_BEFORE_GETPEERNAME;
+    expect_dial_to_count_as_closed("127.0.0.1", UV_ENOTCONN);
+}
+
+static void a_reset_takes_precedence_over_another_address_that_is_unreachable(void **state)
+{
+    (void)state;
+    dying.unreachable_count = 1;
+    dying.closes = CLOSES_AFTER_CONNECT;
+    expect_dial_to_count_as_closed(TWO_ADDRESSES, UV_ECONNRESET);
 }
 
 static int raw_connect(uint16_t port)
@@ -838,6 +920,8 @@ int main(void)
         cmocka_unit_test(the_redial_of_a_dead_node_is_refused_and_reported),
         cmocka_unit_test(seed_is_redialled_until_it_is_up),
         cmocka_unit_test(a_dial_that_a_closing_listener_resets_counts_as_closed),
+        cmocka_unit_test(a_dial_that_is_reset_just_after_it_has_connected_counts_as_closed),
+        cmocka_unit_test(a_reset_takes_precedence_over_another_address_that_is_unreachable),
         cmocka_unit_test(garbage_closes_its_connection_and_changes_nothing_else),
         cmocka_unit_test(a_connection_that_is_reset_at_once_is_not_reported_as_insecure),
         cmocka_unit_test(half_open_connections_time_out_and_are_limited),

@@ -1,6 +1,6 @@
 --- one_file.lua - the rules by which a cluster of `dozor up` has at most one SQLite file. A node opens its
 --- file only if the file has records and is not another machine's copy, or if all nodes that it knows have
---- agreed. A node of any other folder never opens a store. routing/home_process.lua carries the questions
+--- agreed. A node of any other folder never opens a store. routing/file_creation.lua carries the questions
 --- between the nodes.
 ---
 --- A folder remembers what it knows in notes beside NAME.db:

@@ -1,0 +1,121 @@
+--- file_creation.lua - asks the other nodes before this one creates the cluster's SQLite file.
+--- store/one_file.lua has the rules. Only the process "$home" (home_process.lua) calls `probe` and `claim`,
+--- which wait for the peers.
+
+local core = require "dozor.core"
+local expected_nodes = require "dozor.routing.expected_nodes"
+local log = require "dozor.log"
+local one_file = require "dozor.store.one_file"
+local peer_stores = require "dozor.routing.peer_stores"
+local process = require "dozor.process"
+local runtime_settings = require "dozor.runtime.settings"
+local tasks = require "dozor.runtime.tasks"
+local util = require "dozor.runtime.util"
+
+local M = {}
+
+M.RETRY_MS = 200 -- the peers are asked at most this often, however many children wait for the file
+local LONGEST_ROUND_MS = 4000 -- below the default `start_timeout_ms`, because other questions wait meanwhile
+local POLL_MS = 20
+local RACE_ATTEMPTS = 10
+local RACE_PAUSE_MS = 40 -- the range of the random pause grows by this much with each attempt
+
+local round_ms = peer_stores.PATIENCE_MS -- how long `ask_peers` waits
+local recent = {} ---@type table<string, { objection: dozor.store.Objection, at: number }> by root
+
+--- Asks all connected peers, and returns why this node must not create the file.
+---@param question dozor.routing.FileQuestion
+---@return dozor.store.Objection?
+local function ask_peers(question)
+  local peers, arrived = peer_stores.connected_peers(), {}
+  local function ask(node) arrived[node] = peer_stores.facts_of(node, question) end
+
+  -- A peer that is merely slow must get its answer through in a later round.
+  local is_complete = tasks.each(peers, ask, nil, round_ms)
+  if not is_complete then round_ms = LONGEST_ROUND_MS end
+
+  local answers = util.merge({}, arrived) -- a late answer must not change the table while it is read
+  for node in pairs(peer_stores.postgres_peers) do
+    answers[node] = { is_postgres = true }
+  end
+  local objection = one_file.objection(peers, answers, expected_nodes.count())
+
+  local holder = objection and objection.holder
+  if holder and answers[holder].has_file then peer_stores.note_holder(holder) end
+  if not one_file.is_here() then return objection end -- a node of this folder may have created it meanwhile
+end
+
+local function report(objection)
+  if not one_file.note_obstacle(objection.cause) then return end
+  -- The child may run on the node that has the file.
+  if objection.holder and not peer_stores.postgres_peers[objection.holder] then return end
+  log.warn("this node cannot save state", { cause = objection.cause })
+end
+
+--- Whether this node has just started, and may still be connecting to nodes that are already running.
+---@return boolean
+function M.is_connecting()
+  local is_early = core.now() < (runtime_settings.get "connecting_until" or math.huge)
+  return is_early and #peer_stores.connected_peers() + 1 < expected_nodes.count()
+end
+
+--- Returns why this node could not create the file now, and changes nothing.
+---@param root string the path of the root supervisor that needs the file
+---@return dozor.store.Objection?
+function M.probe(root)
+  if one_file.is_here() or not (next(peer_stores.postgres_peers) or one_file.must_ask()) then return nil end
+
+  local last = recent[root]
+  if last and core.now() - last.at < M.RETRY_MS then return last.objection end
+
+  while M.is_connecting() do
+    process.sleep(POLL_MS)
+  end
+  local objection = ask_peers { root = root }
+  if not objection or objection.is_race then return objection end
+
+  recent[root] = { objection = objection, at = core.now() }
+  report(objection)
+  return objection
+end
+
+--- The peers remember a node that has asked to create the file, and wait for it from then on. This node
+--- therefore asks only after a probe has found no objection.
+local function try_to_create(root)
+  local objection = M.probe(root)
+  if objection or not one_file.obstacle() then return objection end
+
+  objection = one_file.create(function() return ask_peers { root = root, creator = core.node() } end)
+  if objection and not objection.is_race then recent[root] = { objection = objection, at = core.now() } end
+  return objection
+end
+
+--- Sleeps before another attempt, but only until a node of this folder has created the file.
+---@param time_ms number
+function M.pause_for_file(time_ms)
+  local deadline = core.now() + time_ms
+  repeat
+    process.sleep(math.min(POLL_MS, time_ms))
+  until core.now() >= deadline or one_file.is_here()
+end
+
+--- Makes this node's folder the one with the file, if no node objects, and then tells the peers.
+---@param root string the path of the root supervisor that needs the file
+---@return dozor.store.Objection?
+function M.claim(root)
+  local objection = try_to_create(root)
+  for attempt = 2, RACE_ATTEMPTS do
+    if not (objection and objection.is_race) then break end
+    M.pause_for_file(core.random_id() % (attempt * RACE_PAUSE_MS))
+    objection = try_to_create(root)
+  end
+
+  if objection then report(objection) end
+  if not objection and not peer_stores.is_announced() then peer_stores.greet_all() end
+  return objection
+end
+
+--- Makes the next attempt ask the peers again. Call it when a node has connected or has been lost.
+function M.forget_objections() recent = {} end
+
+return M

@@ -6,6 +6,7 @@ local core = require "dozor.core"
 local check = require "dozor.check"
 local store = require "dozor.store.client"
 local crypto = require "dozor.crypto"
+local durable_options = require "dozor.store.durable_options"
 local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
@@ -73,7 +74,7 @@ local function check_where(argument, where)
       check.fail(at, "a condition { field, operator, value }", condition)
     end
 
-    local field, operator = saved_state.parse_field(at .. "[1]", condition[1]), condition[2]
+    local field, operator = durable_options.parse_field(at .. "[1]", condition[1]), condition[2]
     if not OPERATORS[operator] then check.fail(at .. "[2]", "one of =, <, <=, >, >= and in", operator) end
     local values = check_values(at .. "[3]", condition[1], operator, condition[3])
     conditions[i] = { field = field, operator = operator, values = values }
@@ -203,7 +204,7 @@ function M.query(supervisor, options)
   local query = new_query(supervisor, where, options.timeout_ms)
 
   if options.order_by ~= nil then
-    query.order_by = saved_state.parse_field("options.order_by", options.order_by)
+    query.order_by = durable_options.parse_field("options.order_by", options.order_by)
   end
   check_paging(options)
   query.descending = options.descending

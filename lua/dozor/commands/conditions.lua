@@ -2,6 +2,7 @@
 --- dashboard's search takes a line of them, such as `where owner = 'Ann Lee' and balance > 5800`.
 
 local json = require "dozor.json"
+local durable_options = require "dozor.store.durable_options"
 local saved_state = require "dozor.store.saved_state"
 local serve = require "dozor.control.serve"
 local util = require "dozor.runtime.util"
@@ -50,7 +51,7 @@ end
 local function condition_of(text)
   local field, operator, rest = text:match "^([^<>=!~]*)([<>=!~]+)%s*(.*)$"
   if not OPERATORS[operator] then return nil, EXPECTED end
-  if not pcall(saved_state.parse_field, "field", trimmed(field)) then
+  if not pcall(durable_options.parse_field, "field", trimmed(field)) then
     return nil, "a field consists of letters, digits and _, or is nested, as in a.b"
   end
 

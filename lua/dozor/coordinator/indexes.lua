@@ -4,7 +4,7 @@
 
 local core = require "dozor.core"
 local store = require "dozor.store.client"
-local saved_state = require "dozor.store.saved_state"
+local durable_options = require "dozor.store.durable_options"
 local log = require "dozor.log"
 local paths = require "dozor.runtime.path"
 local peers = require "dozor.coordinator.peers"
@@ -27,7 +27,7 @@ local function indexes_of(registration)
       for _, names in ipairs(child.indexes or {}) do
         local index = { supervisor = supervisor, fields = {}, text = table.concat(names, ", ") }
         for i, name in ipairs(names) do
-          index.fields[i] = saved_state.parse_field("indexes", name)
+          index.fields[i] = durable_options.parse_field("indexes", name)
         end
         index.name = ("%014x"):format(core.digest(supervisor .. "\0" .. index.text))
         by_name[index.name] = index

@@ -8,7 +8,7 @@ local backoff = require "dozor.runtime.backoff"
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
 local record = require "dozor.durable.record"
-local saved_state = require "dozor.store.saved_state"
+local durable_options = require "dozor.store.durable_options"
 local errors = require "dozor.runtime.errors"
 local diagnostics = require "dozor.runtime.diagnostics"
 local operations = require "dozor.durable.operations"
@@ -365,7 +365,7 @@ function M.entity(class, options)
   entity.operations, entity.names = read_operations(shape.methods, options)
 
   if options.history ~= nil then
-    saved_state.check_history("options.history", options.history)
+    durable_options.check_history("options.history", options.history)
     local declared = util.append(util.sorted_keys(shape.saved), entity.names)
     redaction.check_names(options.history.redact, declared, options.accepts or {})
     if not options.handle_info then -- whose messages may have any name

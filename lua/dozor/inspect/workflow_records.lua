@@ -5,6 +5,7 @@ local core = require "dozor.core"
 local behaviors = require "dozor.runtime.behaviors"
 local errors = require "dozor.runtime.errors"
 local store = require "dozor.store.client"
+local durable_options = require "dozor.store.durable_options"
 local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local machine = require "dozor.workflow.machine"
@@ -74,7 +75,7 @@ local function run_query(operation, query)
   local where = {}
   for i, condition in ipairs(query.where) do
     local field, operator, value = unpack(condition)
-    where[i] = { field = saved_state.parse_field("field", field), operator = operator }
+    where[i] = { field = durable_options.parse_field("field", field), operator = operator }
     where[i].values = operator == "in" and value or { value }
   end
 

@@ -5,6 +5,7 @@
 local behaviors = require "dozor.runtime.behaviors"
 local location = require "dozor.store.location"
 local store = require "dozor.store.client"
+local durable_options = require "dozor.store.durable_options"
 local saved_state = require "dozor.store.saved_state"
 local shared_specs = require "dozor.routing.shared_specs"
 local errors = require "dozor.runtime.errors"
@@ -184,7 +185,7 @@ function M.check(argument, field, name, query)
   local declared = declared_fields(known)
   if declared and not declared[field[1]] then
     if is_in_no_record(query, field) then
-      saved_state.fail_unsaved(argument, field[1], util.sorted_keys(declared))
+      durable_options.fail_unsaved(argument, field[1], util.sorted_keys(declared))
     end
   elseif not declared or field[2] then
     warn_if_misspelt(field, name, query)

@@ -305,7 +305,7 @@ local function read_history(definition, history)
   definition.redact = history.redact
 end
 
---- store/saved_state.lua checks everything else about the indexes.
+--- store/durable_options.lua checks everything else about the indexes.
 local function check_indexes(indexes)
   if type(indexes) ~= "table" then return end
   for _, names in pairs(indexes) do

@@ -1,12 +1,13 @@
 --- exporter.lua - the process that sends a host's spans to an OpenTelemetry collector, over OTLP/HTTP with
---- Protocol Buffers. core/proc/tracer.c encodes and queues the spans, and reads the sampler's settings. The
---- variables and the retries follow OpenTelemetry's specification of the OTLP exporter.
+--- Protocol Buffers (otlp.lua). core/proc/tracer.c encodes and queues the spans, and reads the sampler's
+--- settings. The variables and the retries follow OpenTelemetry's specification of the OTLP exporter.
 
 local calendar = require "dozor.durable.calendar"
 local core = require "dozor.core"
 local http_client = require "dozor.http.client"
 local log = require "dozor.log"
 local metrics = require "dozor.runtime.metrics"
+local otlp = require "dozor.telemetry.otlp"
 local process = require "dozor.process"
 local core_request = require "dozor.runtime.request"
 local spawn = require "dozor.runtime.spawn"
@@ -95,59 +96,6 @@ local function read_resource()
   return resource
 end
 
--- --------------------------------------------------------------------------------------- Protocol Buffers --
-
-local function varint(number)
-  if number < 128 then return string.char(number) end
-  return string.char(128 + number % 128) .. varint(math.floor(number / 128))
-end
-
-local function field(number, bytes) return string.char(8 * number + 2) .. varint(#bytes) .. bytes end
-
---- Returns an ExportTraceServiceRequest. The node's id is read each time, because the script may set it.
-local function encode(resource, spans)
-  local attributes = util.merge({ ["service.instance.id"] = core.node() }, resource)
-  local key_values = {}
-  for i, key in ipairs(util.sorted_keys(attributes)) do
-    local value = field(1, util.to_utf8(attributes[key]))
-    key_values[i] = field(1, field(1, util.to_utf8(key)) .. field(2, value))
-  end
-
-  local scope = field(1, "dozor")
-  return field(1, field(1, table.concat(key_values)) .. field(2, field(1, scope) .. spans))
-end
-
-local VARINT, LENGTH_DELIMITED = 0, 2
-local FIXED_BYTES = { [1] = 8, [5] = 4 } -- by wire type
-
---- Returns the last value of each field of a message, by its tag. Raises if the message is malformed.
-local function decode(bytes)
-  local values, at = {}, 1
-
-  local function read_varint()
-    local byte = bytes:byte(at)
-    at = at + 1
-    return byte < 128 and byte or byte - 128 + 128 * read_varint()
-  end
-
-  while at <= #bytes do
-    local tag = read_varint()
-    if tag % 8 == VARINT then
-      values[tag] = read_varint()
-    else
-      local size = tag % 8 == LENGTH_DELIMITED and read_varint() or FIXED_BYTES[tag % 8]
-      values[tag], at = bytes:sub(at, at + size - 1), at + size
-    end
-  end
-  return values
-end
-
---- Returns `rejected_spans` and `error_message` from the `partial_success` of an ExportTraceServiceResponse.
-local function decode_rejection(body)
-  local partial_success = decode(decode(body)[8 * 1 + LENGTH_DELIMITED] or "")
-  return partial_success[8 * 1 + VARINT] or 0, partial_success[8 * 2 + LENGTH_DELIMITED] or ""
-end
-
 -- ------------------------------------------------------------------------------------------------ sending --
 
 ---@class dozor.runtime.Exporter
@@ -186,7 +134,7 @@ end
 
 --- Counts the spans of a batch that the collector has answered with a success, which may be a partial one.
 local function count_accepted(self, count, body)
-  local is_valid, rejected, message = pcall(decode_rejection, body)
+  local is_valid, rejected, message = pcall(otlp.decode_rejection, body)
   rejected = is_valid and rejected > 0 and math.min(rejected, count) or 0
 
   self.exported:inc(count - rejected)
@@ -212,7 +160,7 @@ local function post(self, body, count)
 end
 
 local function send_batch(self, spans, count)
-  local body = encode(self.resource, spans)
+  local body = otlp.encode_request(self.resource, spans)
   local cause, is_retryable = post(self, body, count)
   for _, pause_ms in ipairs(RETRY_PAUSES_MS) do
     if not is_retryable or self.is_stopping then break end

@@ -8,13 +8,13 @@ local core = require "dozor.core"
 local descriptors = require "dozor.runtime.descriptors"
 local errors = require "dozor.runtime.errors"
 local ffi = require "ffi"
+local file_lock = require "dozor.store.common.file_lock"
 local handles = require "dozor.runtime.handles"
 local io = require "dozor.runtime.io"
 local process = require "dozor.process"
 local uv = require "dozor.uv"
 
 ffi.cdef [[
-int dozor_spool_flock(int, int) __asm__("flock");
 int dozor_spool_linkat(int, const char *, int, const char *, int) __asm__("linkat");
 int dozor_spool_getdtablesize(void) __asm__("getdtablesize");
 ]]
@@ -22,7 +22,7 @@ int dozor_spool_getdtablesize(void) __asm__("getdtablesize");
 local M = {}
 
 local C = ffi.C
-local AT_FDCWD, AT_SYMLINK_FOLLOW, LOCK_EX, LOCK_NB = -100, 0x400, 2, 4
+local AT_FDCWD, AT_SYMLINK_FOLLOW = -100, 0x400
 local EWOULDBLOCK, EEXIST = 11, 17
 local O_TMPFILE = 0x400000 + (ffi.arch == "arm64" and 0x4000 or 0x10000)
 local FILE_MODE, FOLDER_MODE = tonumber("666", 8), tonumber("777", 8) -- the umask applies
@@ -116,7 +116,7 @@ local function run(file, operation, ...) return checked(attempt(file, operation,
 
 --- Returns false if another open file has the lock, and nil if the file system has no locks.
 local function lock(fd)
-  if C.dozor_spool_flock(fd, LOCK_EX + LOCK_NB) == 0 then return true end
+  if file_lock.flock(fd, file_lock.EX + file_lock.NB) == 0 then return true end
   if ffi.errno() == EWOULDBLOCK then return false end
 end
 

@@ -18,7 +18,6 @@ int poll(struct pollfd *, unsigned long, int);
 intptr_t read(int, void *, size_t);
 intptr_t pread(int, void *, size_t, int64_t);
 intptr_t write(int, const void *, size_t);
-int flock(int, int);
 int64_t lseek(int, int64_t, int);
 int clock_gettime(int, struct timespec *);
 int getppid(void);

@@ -15,6 +15,7 @@
 --- itself may contain links.
 
 local ffi = require "ffi"
+local file_lock = require "dozor.store.common.file_lock"
 local neighbours = require "dozor.store.sqlite.neighbours"
 local notes = require "dozor.store.sqlite.notes"
 local store_operations = require "dozor.store.common.operations"
@@ -26,7 +27,6 @@ local luv = require "luv"
 local C = ffi.C
 local M = {}
 
-local LOCK_SH, LOCK_EX, LOCK_NB, LOCK_UN = 1, 2, 4, 8
 local SEEK_END = 2
 local O_NOFOLLOW = ffi.arch == "arm64" and 0x8000 or 0x20000
 local OWNER_ONLY = 384 -- rw-------
@@ -83,7 +83,7 @@ end
 local function lock(path, shared)
   local fd = create(path)
   local deadline = posix.now_ms() + LOCK_MS
-  while C.flock(fd, (shared and LOCK_SH or LOCK_EX) + LOCK_NB) ~= 0 do
+  while file_lock.flock(fd, (shared and file_lock.SH or file_lock.EX) + file_lock.NB) ~= 0 do
     if ffi.errno() ~= posix.EWOULDBLOCK then fail(true, "%s: %s", path, posix.error_text()) end
     if posix.now_ms() > deadline then fail(true, "%s: the store is in use by another host", path) end
     posix.sleep(20)
@@ -96,12 +96,12 @@ end
 ---@param turn integer? the descriptor to lock; nil if the file is not shared
 local function with_file_lock(turn, path, fn, ...)
   if not turn then return fn(...) end
-  while C.flock(turn, LOCK_EX) ~= 0 do
+  while file_lock.flock(turn, file_lock.EX) ~= 0 do
     if ffi.errno() ~= posix.EINTR then fail(false, "%s: %s", path, posix.error_text()) end
   end
 
   local ok, result = pcall(fn, ...)
-  C.flock(turn, LOCK_UN)
+  file_lock.flock(turn, file_lock.UN)
   if not ok then error(result, 0) end
   return result
 end
@@ -292,7 +292,7 @@ local function open_for_queries(settings)
     if not engine.expire() then
       db = sqlite.open { path = settings.path, prefix = settings.prefix, read_only = true }
       fd, closes_at = luv.fs_open(settings.path, "r", 0), posix.now_ms() + READER_MS
-      if fd then C.flock(fd, LOCK_SH + LOCK_NB) end
+      if fd then file_lock.flock(fd, file_lock.SH + file_lock.NB) end
     end
 
     local ok, result = pcall(db.read_alone, db, batch[1])
@@ -306,7 +306,7 @@ end
 --- Gives the connections for queries time to close; see `open_for_queries`.
 local function await_readers(fd)
   local deadline = posix.now_ms() + 2 * READER_MS
-  while C.flock(fd, LOCK_EX + LOCK_NB) ~= 0 and posix.now_ms() < deadline do
+  while file_lock.flock(fd, file_lock.EX + file_lock.NB) ~= 0 and posix.now_ms() < deadline do
     posix.sleep(1)
   end
 end

@@ -6,18 +6,13 @@
 --- files of the directory at that time, and these must not start on the new file. `dozor state restore`
 --- removes the note, and `dozor state keep` empties it.
 
-local ffi = require "ffi"
+local file_lock = require "dozor.store.common.file_lock"
 local luv = require "luv"
 local notes = require "dozor.store.sqlite.notes"
 local sqlite = require "dozor.store.sqlite.engine"
 local util = require "dozor.runtime.util"
 
--- Workers also load this file, and users' code may declare flock too.
-ffi.cdef 'int dozor_flock(int fd, int operation) __asm__("flock");'
-
 local M = {}
-
-local LOCK_EX, LOCK_NB = 2, 4
 
 ---@class dozor.store.Neighbour an unused file that has saved state
 ---@field name string its name in the directory
@@ -33,7 +28,7 @@ local function encode(word) return util.percent_encode(word, "[%c %%]") end
 ---@return boolean
 function M.is_in_use(path)
   local fd = luv.fs_open(path .. ".lock", "r", 0)
-  local is_locked = fd ~= nil and ffi.C.dozor_flock(fd, LOCK_EX + LOCK_NB) ~= 0
+  local is_locked = fd ~= nil and file_lock.flock(fd, file_lock.EX + file_lock.NB) ~= 0
   if fd then luv.fs_close(fd) end
   return is_locked
 end

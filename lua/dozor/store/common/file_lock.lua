@@ -1,0 +1,16 @@
+--- file_lock.lua - flock(2) and its operations. Both the agent and the workers load this module.
+
+local ffi = require "ffi"
+
+-- The declaration has a name of its own, because users' code in the same Lua state may declare flock too.
+ffi.cdef 'int dozor_flock(int fd, int operation) __asm__("flock");'
+
+local M = { SH = 1, EX = 2, NB = 4, UN = 8 } -- LOCK_SH and so on
+
+--- Returns 0, or -1 with the cause in `ffi.errno()`. Without NB, it may block the whole thread.
+---@param fd integer
+---@param operation integer
+---@return integer
+function M.flock(fd, operation) return ffi.C.dozor_flock(fd, operation) end
+
+return M

@@ -442,22 +442,25 @@ static bool is_json(const struct http *h)
            (len > 5 && ascii_casecmp(type + len - 5, "+json", 5) == 0);
 }
 
-/* True if any line of Content-Encoding lists a coding other than identity. */
-static bool is_encoded(const struct http *h)
+bool http_is_encoded(const char *codings, size_t len)
 {
-    for (const struct field *f = h->fields; f < h->fields + h->count; f++) {
-        if (!is_named(h, f, "content-encoding"))
-            continue;
-
-        for (const char *at = text_of(h, f->value), *end = at + f->value.len; at < end; at++) {
-            const char *word = at;
-            while (at < end && *at != ',' && *at != ' ' && *at != '\t')
-                at++;
-            size_t len = (size_t)(at - word);
-            if (len > 0 && (len != strlen("identity") || ascii_casecmp(word, "identity", len) != 0))
-                return true;
-        }
+    for (const char *at = codings, *end = at + len; at < end; at++) {
+        const char *word = at;
+        while (at < end && *at != ',' && *at != ' ' && *at != '\t')
+            at++;
+        size_t word_len = (size_t)(at - word);
+        if (word_len > 0 &&
+            (word_len != strlen("identity") || ascii_casecmp(word, "identity", word_len) != 0))
+            return true;
     }
+    return false;
+}
+
+static bool has_encoded_body(const struct http *h)
+{
+    for (const struct field *f = h->fields; f < h->fields + h->count; f++)
+        if (is_named(h, f, "content-encoding") && http_is_encoded(text_of(h, f->value), f->value.len))
+            return true;
     return false;
 }
 
@@ -504,7 +507,7 @@ static void build_message(struct build *b, const struct http *h, struct parsed *
         return;
     }
     /* The header alone is no reason to refuse, because some clients put their character set into it. */
-    if (is_encoded(h)) {
+    if (has_encoded_body(h)) {
         build_refusal(b, HTTP_STATUS_UNSUPPORTED_MEDIA_TYPE,
                       "the body is not JSON, and the server decodes no Content-Encoding", out);
         return;

@@ -48,6 +48,8 @@ const char *http_take_continue(struct http *request);
 
 /* Returns true if `s` is a valid method or header name (RFC 9110, section 5.6.2). */
 bool http_is_token(const char *s, size_t len);
+/* Returns true if a value of Content-Encoding lists a coding other than identity. */
+bool http_is_encoded(const char *codings, size_t len);
 /* Returns the size of the chunks that are buffered for a partially received request. Accepts NULL. */
 size_t http_buffered(const struct http *request);
 void http_free(struct http *request); /* accepts NULL */

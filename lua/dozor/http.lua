@@ -222,18 +222,11 @@ local function admit_upgrade(request)
   if not protocols.is_upgrade(request) then return 426, "Upgrade Required\n" end
 end
 
---- True if Content-Encoding lists a coding other than identity, as for `is_encoded` in core/serve/http.c.
-local function is_encoded(headers)
-  for coding in (headers["content-encoding"] or ""):lower():gmatch "[^, \t]+" do
-    if coding ~= "identity" then return true end
-  end
-  return false
-end
-
 --- Refuses a compressed form, whose parts could be split wrongly. Any other body is stored as it was sent.
 local function admit_upload(request)
   local headers = request.headers
-  if is_encoded(headers) and (headers["content-type"] or ""):lower():find "^multipart/form%-data" then
+  local is_encoded = core.is_encoded(headers["content-encoding"])
+  if is_encoded and (headers["content-type"] or ""):lower():find "^multipart/form%-data" then
     return 415, "the server decodes no Content-Encoding of a form\n"
   end
 end
@@ -377,7 +370,7 @@ local function decode_body(route, request)
   end
 
   if result.code ~= "bad_argument" then error(result, 0) end
-  if is_encoded(headers) then
+  if core.is_encoded(headers["content-encoding"]) then
     local text = "the body is not JSON, and the server decodes no Content-Encoding\n"
     return M.response { status = 415, body = text }
   end

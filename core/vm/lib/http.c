@@ -170,6 +170,15 @@ static int is_foreign_origin(lua_State *L)
     return 1;
 }
 
+/* is_encoded(content_encoding) -> boolean; see http_is_encoded */
+static int is_encoded(lua_State *L)
+{
+    size_t len;
+    const char *codings = luaL_optlstring(L, 1, "", &len);
+    lua_pushboolean(L, http_is_encoded(codings, len));
+    return 1;
+}
+
 /* allow_origin(): lets the HTTP request that is being handled open a WebSocket from any origin */
 static int allow_origin(lua_State *L)
 {
@@ -194,6 +203,7 @@ const luaL_Reg lib_http[] = {
     {"http_parse", http_parse},
     {"http_respond", http_respond},
     {"is_foreign_origin", is_foreign_origin},
+    {"is_encoded", is_encoded},
     {"allow_origin", allow_origin},
     {"attach_file", attach_file},
     {"open_plain_file", open_plain_file},

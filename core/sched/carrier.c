@@ -9,8 +9,9 @@
 
 #include "base/alloc.h"
 
-/* A coroutine is resumed only within this fraction of the thread's C stack. It may need all the rest, because
- * only its own Lua stack limits how deeply it nests C functions (STACK_BYTES in worker.c). */
+/* A coroutine is resumed only within this fraction of the thread's C stack. The coroutine may need all the
+ * rest of the stack, because only its own Lua stack limits how deeply it nests C functions (STACK_BYTES in
+ * worker.c). */
 static constexpr size_t RESUME_STACK_DIVISOR = 16;
 static constexpr size_t NAME_BYTES = 16; /* the kernel's limit */
 
@@ -80,11 +81,12 @@ static bool has_own_settings(const struct sched *s)
 
 struct carrier *carrier_new(struct worker *home)
 {
-    /* Such a thread must not pass to other workers, or a background job could slow down the system thread. */
+    /* A thread with its own priority or affinity must not run other workers, or a background job could slow
+     * down the system thread. */
     if (!worker_is_system(home) && has_own_settings(home->sched))
         worker_pin(home);
 
-    /* A start may fail again and again, and must not lengthen the list each time. */
+    /* A worker's start may fail repeatedly, so its carrier is reused, and the list does not grow. */
     struct carrier *c = worker_carrier(home);
     if (c) {
         ASSERT(c->home == home && !atomic_load_explicit(&c->is_alive, memory_order_relaxed));

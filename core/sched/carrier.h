@@ -28,7 +28,8 @@ struct thread_settings carrier_read_settings(void);
 
 /* Makes the worker that the thread is running its home, and names the thread after that worker. */
 void carrier_settle(struct carrier *c);
-/* Gives the name of `w` to the thread that is running it, and has not settled there yet. Any thread. */
+/* Names the thread that is running `w` after `w`. Use it for a visitor that has not called carrier_settle
+ * yet. Any thread. */
 void carrier_rename(const struct worker *w);
 /* Returns the address below which the calling thread's stack is too full to resume a coroutine, or 0 if that is
  * unknown. Any thread. */

@@ -26,7 +26,7 @@ static uint64_t later_of(uint64_t a_ns, uint64_t b_ns)
 enum : uint32_t {
     HELD_AT_HOME = THREADS_MAX, /* by the thread whose home it is */
     HELD_BY_NOBODY,             /* the worker is lent, and has no visitor */
-    HELD_BRIEFLY, /* by a visitor that cannot give up its home; only the system thread has such */
+    HELD_BRIEFLY, /* by a visitor that cannot give up its home; only the system thread has such visitors */
 };
 
 static uint32_t as_visitor(const struct carrier *c)
@@ -116,7 +116,8 @@ static void start_timer(struct worker *w, uint64_t delay_ns)
  * several requests, so a running timer is left alone, and the sleeper sets it again for the rest of the time. */
 static void restart_nudge(struct worker *w, uint64_t now_ns)
 {
-    if (nudge_due_ns(w) > now_ns + NUDGE_NS - BRIEF_NS) /* keeps the cache line shared in most visits */
+    /* Most visits return here without a store, so the cache line stays shared. */
+    if (nudge_due_ns(w) > now_ns + NUDGE_NS - BRIEF_NS)
         return;
 
     /* seq_cst: pairs with nudge_due_ns and with take_nudge. */
@@ -170,13 +171,15 @@ uint64_t visit_step(struct worker *w, uint64_t now_ns)
     ASSERT(worker_is_here(w));
 
     now_ns = later_of(now_ns, w->thread.now_ns);
-    if (l->posted_ns == 0 && l->small_round_ns < TINY_NS) /* close enough, and saves a reading of the clock */
+    /* In a tiny round, the start time is close to the time of the first message, and saves a clock read. */
+    if (l->posted_ns == 0 && l->small_round_ns < TINY_NS)
         l->posted_ns = now_ns;
 
     bool has_worked = sched_step_at(w, now_ns);
     uint64_t end_ns = worker_read_clock(w);
 
-    /* Wakeups do not count, or they would keep the rounds too long for the visits that replace them. */
+    /* The time spent on waking threads is excluded. Otherwise the rounds would stay too long for visits to
+     * replace those wakeups. */
     uint64_t own_end_ns = end_ns - l->waking_ns;
     if (has_worked) {
         add_sample(&l->round_ns, now_ns, own_end_ns, BRIEF_NS);
@@ -216,7 +219,7 @@ static bool may_visit(const struct carrier *c, const struct worker *w)
 /* Returns false if the caller must wake `w` instead. */
 static bool add_visit(struct carrier *c, struct worker *w, uint64_t now_ns)
 {
-    /* If a listed worker has no nudge any more, the nudge has expired. So this round is a long one. */
+    /* If `w` is already listed but its nudge has expired, this round is taking long, so `w` must be woken. */
     for (uint32_t i = 0; i < c->due_count; i++)
         if (c->due[i] == w)
             return nudge_due_ns(w) != 0;
@@ -287,8 +290,8 @@ void visit_or_wake(struct worker *from, struct worker *w, bool may_wait)
 
 /* --- the visitor --- */
 
-/* Runs a round of `w`, and whatever that has left for its event loop, such as a watcher to register. A timer that
- * is due later needs no care, because the sleeper wakes soon after the last visit. */
+/* Runs a round of `w`, and then its event loop if the round has left work there, such as a descriptor to
+ * register. A timer that is due later needs no care, because the sleeper wakes soon after the last visit. */
 static void run_guest_round(struct worker *w, uint64_t now_ns)
 {
     if (now_ns >= w->next_loop_ns)
@@ -321,7 +324,8 @@ static bool end_visit(struct carrier *c, struct worker *w, uint32_t visitor, uin
     return true;
 }
 
-/* Runs a worker that the thread has just entered as this `visitor`. Returns the time afterwards. */
+/* Runs one round of `w`, which the thread has just entered by storing `visitor` in `holder`. Returns the time
+ * after the round. */
 static uint64_t stay(struct carrier *c, struct worker *w, uint32_t visitor, uint64_t now_ns)
 {
     set_nudge(w, now_ns);
@@ -352,7 +356,8 @@ static uint64_t visit(struct carrier *c, struct worker *w, uint64_t now_ns)
     return now_ns;
 }
 
-/* True once several workers have been ready for BRIEF_NS without a break. They then deserve a core each. */
+/* True once several workers have been ready for BRIEF_NS without a break. Each of them should then run on
+ * its own thread. */
 static bool is_crowded(struct carrier *c, uint64_t now_ns)
 {
     if (c->due_count == 1 && !worker_has_work(c->home))
@@ -369,12 +374,12 @@ uint64_t visit_due(struct carrier *c, uint64_t now_ns)
         return now_ns;
     }
 
-    /* The thread may carry a conversation of other workers for a long time, and would otherwise be asleep in its
-     * home's loop. So it polls that loop every BRIEF_NS. */
+    /* The thread may spend a long time visiting workers that message each other. It polls its home's loop
+     * every BRIEF_NS, so that the home's events are not delayed. */
     if (now_ns + LOOP_EVERY_NS - BRIEF_NS >= c->home->next_loop_ns)
         c->home->next_loop_ns = 0;
 
-    /* The visits that these ones cause wait for another round of the home. */
+    /* Visits that are planned during this loop wait until the home has run another round. */
     for (uint32_t left = c->due_count; left > 0; left--) {
         struct worker *w = c->due[0];
         bool must_wake = is_crowded(c, now_ns) || !may_visit(c, w);
@@ -450,7 +455,8 @@ bool visit_lend(struct worker *w)
 
     bool was_nudged;
     if (watcher) {
-        /* seq_cst: pairs with visit_is_watcher. A watcher that is not woken has yet to read the field. */
+        /* seq_cst: pairs with visit_is_watcher. If worker_wake finds the watcher awake, the watcher reads
+         * the field before it next sleeps. */
         atomic_store_explicit(&l->watcher, watcher, memory_order_seq_cst);
         worker_wake(watcher);
         was_nudged = await_nudge(w, -1, TIME_FOREVER); /* the watcher's visits also fire the timers */
@@ -496,7 +502,8 @@ bool visit_watch(struct worker *w)
         return true;
 
     if (!try_to_enter(c, system, HELD_BRIEFLY)) {
-        /* The event may stay, and would end each poll at once. It is left to the nudge. relaxed: as above. */
+        /* The event may remain pending, and would end each poll at once. The watch therefore ends, and the
+         * sleeper handles the event after its nudge. relaxed: as above. */
         atomic_store_explicit(&system->lending.watcher, nullptr, memory_order_relaxed);
         return true;
     }

@@ -85,8 +85,8 @@ local function adopt(fd, hidden)
   return file
 end
 
---- Runs a function of `uv` on libuv's threads, and returns its result and its failure. A simulation has no
---- such threads.
+--- Runs a function of `uv` on libuv's threads, and returns that function's result and error. A simulation has
+--- no such threads.
 ---@param file dozor.http.SpoolFile stays open meanwhile
 local function attempt(file, operation, ...)
   if core.simulated then return operation(...) end

@@ -32,7 +32,7 @@ local NAMED_MEMBERS = 20 -- the error message lists at most this many processes
 --- True if the process is a helper of `call_all`: it makes one of the calls on behalf of another process,
 --- which has called `call_all` in a callback.
 ---@field is_helper boolean
----@field pause? "local"|"remote"|"router" the process is pausing after a message to such a busy destination
+---@field pause? "local"|"remote"|"router" the kind of busy destination that has made the process pause
 ---@field receiver? dozor.Pid the busy process; nil for the router, a vacant name, or a name on another node
 ---@field receiver_node? string the node of a busy name, if that is another node
 ---@field waits_for? "call"|"name"|"route"|"call_all"|"request"|"receive"|"sleep"|"await"|"link"|"socket"

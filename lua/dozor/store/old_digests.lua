@@ -12,11 +12,13 @@ local M = {}
 local MAX_SETS = 512 -- every set of 9 hosts, or every pair among 31
 
 -- The cost of one search has a limit. A state of up to 128 KiB gets all the sets, and one of 1 MiB gets 64.
--- A client chooses a message that conflicts with a request id, and can repeat it, so that gets less.
+-- A client chooses a message that conflicts with a request id, and can repeat it, so the search for a message
+-- has a lower limit.
 local STATE_SEARCH_BYTES, MESSAGE_SEARCH_BYTES = 64 * 1024 * 1024, 2 * 1024 * 1024
 local BYTES_PER_VALUE = 4
 
---- Adds the hosts of a value's pids and refs to the set `hosts`. Returns about the value's packed size.
+--- Adds the hosts of a value's pids and refs to the set `hosts`. Returns the value's approximate packed size,
+--- in bytes.
 ---@param value any which the encoder has accepted, so it has no cycle
 ---@param hosts table<string, true>
 ---@return integer bytes

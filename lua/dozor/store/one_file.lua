@@ -146,7 +146,7 @@ end
 local function host_of(node) return node:match "@(.*):" end
 
 --- Returns the note's line that identifies the file, or nil if there is no file. Every machine that mounts a
---- volume gets the same line, but a copy has another one.
+--- volume gets the same line, but a copy of the file gives a different line.
 local function identity_line()
   local stat = require("luv").fs_stat(path_of "")
   return stat and ("as %.0f %d.%09d\n"):format(stat.ino, stat.birthtime.sec, stat.birthtime.nsec)

@@ -4,8 +4,8 @@
 --- object would lack its methods and its defaults. A record therefore notes which metatables were their own
 --- `__index`. That cannot be guessed, because the metatable of a set has no `__index` on purpose.
 ---
---- A *note* lists the depths of those metatables, along the way on which Lua looks up a missing field. The
---- object's own metatable is at depth 1, and its class's metatable is at depth 2.
+--- A *note* lists the depths of those metatables, in the chain that Lua follows to look up a missing field.
+--- The object's own metatable is at depth 1, and its class's metatable is at depth 2.
 
 local M = {}
 

@@ -67,11 +67,11 @@ extern "C" {
 #endif
 
 /* The version of this header. dz_version returns that of the library. */
-#define DZ_VERSION "1.2.0"
+#define DZ_VERSION "1.3.0"
 /* The first number of DZ_VERSION, for use in `#if`. */
 #define DZ_VERSION_MAJOR 1
 /* The second number of DZ_VERSION, for use in `#if`. */
-#define DZ_VERSION_MINOR 2
+#define DZ_VERSION_MINOR 3
 /* The third number of DZ_VERSION, for use in `#if`. */
 #define DZ_VERSION_PATCH 0
 /* A timeout or a duration without a limit. */

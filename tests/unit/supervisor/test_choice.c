@@ -27,11 +27,11 @@ static void a_function_sees_only_the_listed_nodes_and_must_choose_one_of_them(vo
 
     w.choice = "z@h:2";
     tree_ask(&w, REQ_SELECT_NODE, "{ id = \"a\", " TWO_NODES " }");
-    tree_expect(&w, "function [[" REMOTE_NODE ",z@h:2],a,0];#2 z@h:2;");
+    tree_expect(&w, "function [[" REMOTE_NODE ",z@h:2],a,nil];#2 z@h:2;");
 
     tree_ask(&w, REQ_SELECT_NODE, "{ id = \"a\", nodes = { \"y@h:1\" } }");
     tree_expect(&w,
-                "function [[y@h:1],a,0];#3 !no_available_node a the selector function returned \"z@h:2\", "
+                "function [[y@h:1],a,nil];#3 !no_available_node a the selector function returned \"z@h:2\", "
                 "which is not one of the nodes that it was given;");
 
     tree_fini(&w);

@@ -20,7 +20,7 @@ static void a_killed_supervisor_does_not_wait_for_a_selector(void **state)
     tree_signal(&w, MSG_KILL, REASON_KILLED);
     tree_expect(
         &w,
-        "function [[local@127.0.0.1:0],a,0];#2 !child_start_failed a shutdown;+supervisor_stopped killed;");
+        "function [[local@127.0.0.1:0],a,nil];#2 !child_start_failed a shutdown;+supervisor_stopped killed;");
     tree_fini(&w);
 }
 

@@ -443,7 +443,7 @@ static void a_selector_function_gets_the_nodes_and_decides(void **state)
     tree_up(&w, "{ children = {} }");
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\", node_selector = function }");
     tree_expect(&w,
-                "function [[local@127.0.0.1:0,far@10.0.0.2:4000],a,0];"
+                "function [[local@127.0.0.1:0,far@10.0.0.2:4000],a,nil];"
                 "far spawn a sup_1@local@127.0.0.1:0#7956156453446585/a 2;+child_started a;#2 [<pid>,a];");
     tree_fini(&w);
 }
@@ -457,22 +457,23 @@ static void selector_that_raises_or_returns_nil_selects_no_node(void **state)
 
     w.function = TREE_RAISES;
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
-    tree_expect(&w, "function [[local@127.0.0.1:0],a,0];#2 !no_available_node a no idea;");
+    tree_expect(&w, "function [[local@127.0.0.1:0],a,nil];#2 !no_available_node a no idea;");
 
     w.function = TREE_IS_NIL;
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
-    tree_expect(&w, "function [[local@127.0.0.1:0],a,0];#3 !no_available_node a the selector returned nil;");
+    tree_expect(&w,
+                "function [[local@127.0.0.1:0],a,nil];#3 !no_available_node a the selector returned nil;");
 
     w.function = TREE_IS_THREE;
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
-    tree_expect(&w, "function [[local@127.0.0.1:0],a,0];"
+    tree_expect(&w, "function [[local@127.0.0.1:0],a,nil];"
                     "#4 !no_available_node a the selector must return a node id, got 3;");
 
     w.function = TREE_ANSWERS;
     w.choice = "nobody@10.0.0.9:1";
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
     tree_expect(&w,
-                "function [[local@127.0.0.1:0],a,0];#5 !no_available_node a the selector function returned "
+                "function [[local@127.0.0.1:0],a,nil];#5 !no_available_node a the selector function returned "
                 "\"nobody@10.0.0.9:1\", "
                 "which is not one of the nodes that it was given;");
 
@@ -489,7 +490,7 @@ static void selector_times_out_after_one_second(void **state)
     w.function = TREE_IS_SILENT;
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
     stepped_pass_ms(&w.runtime, 999);
-    tree_expect(&w, "function [[local@127.0.0.1:0],a,0];");
+    tree_expect(&w, "function [[local@127.0.0.1:0],a,nil];");
 
     stepped_pass_ms(&w.runtime, 1);
     tree_expect(&w, "#2 !no_available_node a the selector did not return within 1 s;");
@@ -506,7 +507,7 @@ static void a_selector_on_a_busy_worker_is_not_waited_for(void **state)
 
     w.function = TREE_IS_SILENT;
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
-    tree_expect(&w, "function [[local@127.0.0.1:0],a,0];");
+    tree_expect(&w, "function [[local@127.0.0.1:0],a,nil];");
 
     w.runtime.now_ns += 1000 * STEPPED_MS;
     struct thread *system = &w.runtime.threads[0];
@@ -533,7 +534,7 @@ static void a_selector_is_found_by_its_name(void **state)
 
     tree_ask(&w, REQ_START_CHILD, "{ id = \"a\", behavior = \"ok\" }");
     tree_expect(&w,
-                "function [[local@127.0.0.1:0,far@10.0.0.2:4000],a,0];"
+                "function [[local@127.0.0.1:0,far@10.0.0.2:4000],a,nil];"
                 "far spawn a sup_1@local@127.0.0.1:0#7956156453446585/a 2;+child_started a;#2 [<pid>,a];");
 
     tree_fini(&w);

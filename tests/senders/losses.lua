@@ -23,7 +23,7 @@ local function is_direct(cell) return is_one_of(cell.destination, "pid", "name",
 
 local LOSSES = {
   {
-    quotation = "One to a pid or a name without a process is dropped silently.",
+    quotation = "A message to a pid or a name without a process is dropped silently.",
     applies = function(cell) return cell.is_absent and is_direct(cell) end,
     keeps = nothing,
   },

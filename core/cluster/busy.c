@@ -8,16 +8,17 @@
 
 static_assert(BUSY_SLOW_MS % TICK_MS == 0 && BUSY_SLOW_MS / TICK_MS <= UINT8_MAX);
 
-/* A process that is pausing as a sender counts as stuck this much later than other processes. If its receiver
- * is stuck, the pause therefore ends before the sender counts as stuck too. */
+/* A process that is pausing as a sender needs this much extra idle time to count as stuck. So if its receiver
+ * is stuck, the receiver gets that verdict first, and the pause ends before the sender counts as stuck
+ * too. */
 #define RELEASE_MS 1000u
 
 /* The low bits of slot.verdict contain one of these values. The higher bits contain the value of slot.taken
  * at which that verdict expires. */
 enum verdict { KEEPS_UP, SLOW, BLOCKED, STUCK, VERDICTS };
 
-/* A receiver that had been slow for `slow_ms` has taken `count` messages in a further `ms`. Returns for how
- * long it counts as slow afterwards. */
+/* Returns the time for which a receiver counts as having been slow, after a period of `ms` in which it took
+ * `count` messages. `slow_ms` is that time before the period. */
 static uint64_t add_period(uint64_t slow_ms, uint64_t count, uint64_t ms)
 {
     uint64_t allowed_ms = count * SLOW_MESSAGE_MS;
@@ -28,7 +29,7 @@ static uint64_t add_period(uint64_t slow_ms, uint64_t count, uint64_t ms)
 
 /* Updates slot.pace, and returns the current verdict. Only the senders to a half-full mailbox call this
  * function, so a receiver never has to read the clock for a message. relaxed: if two threads record the same
- * progress at once, either record is correct. */
+ * progress at once, it does not matter whose store wins. */
 static enum verdict observe(struct slot *s, uint64_t now_ms)
 {
     struct pace pace = atomic_load_explicit(&s->pace, memory_order_relaxed);
@@ -52,8 +53,8 @@ static enum verdict observe(struct slot *s, uint64_t now_ms)
 }
 
 /* Returns the worse of the current verdict and the verdict saved in the slot. A saved verdict applies until
- * the receiver has taken the `length` messages that were waiting, but at most MAILBOX_LONG_MESSAGES. relaxed:
- * as in observe. */
+ * the receiver has taken the `length` messages that were waiting, or MAILBOX_LONG_MESSAGES messages if that
+ * is fewer. relaxed: as in observe. */
 static enum verdict judge(struct slot *s, uint64_t now_ms, uint32_t length)
 {
     uint32_t saved = atomic_load_explicit(&s->verdict, memory_order_relaxed), taken = table_taken(s);
@@ -63,9 +64,9 @@ static enum verdict judge(struct slot *s, uint64_t now_ms, uint32_t length)
     enum verdict current = observe(s, now_ms);
     if (current > lasting) {
         uint32_t count = length < MAILBOX_LONG_MESSAGES ? length : MAILBOX_LONG_MESSAGES;
-        /* If the process was stuck in its own work, the verdict expires after two messages, so that senders
-         * soon pause for it again. One message would not prove a recovery: any process takes a message when
-         * its long turn ends, and may then hang while handling it. */
+        /* If the process is stuck in its own work rather than in a pause, the verdict expires after two
+         * messages, so that senders soon pause for it again. One message would not prove a recovery: any
+         * process takes a message when its long turn ends, and may then hang while handling that message. */
         if (current == STUCK && !(table_awaited(s) & AWAITED_IN_PAUSE))
             count = 2;
         atomic_store_explicit(&s->verdict, (taken + count) * VERDICTS + current, memory_order_relaxed);
@@ -79,7 +80,7 @@ static bool exceeds(uint64_t load, uint64_t limit, uint64_t numerator, uint64_t 
            (load & LOAD_BYTES) > (limit & LOAD_BYTES) * numerator / denominator;
 }
 
-/* Judges a queue by its load alone, which gives the result for a receiver that keeps up. */
+/* Returns the result for a receiver that keeps up. That result depends only on the queue's load and limit. */
 static struct busy by_load(uint64_t load, uint64_t limit)
 {
     if (!table_is_long(load) || !exceeds(load, limit, 1, 2))
@@ -107,8 +108,9 @@ struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
     if (busy.length == 0)
         return busy;
 
-    /* Senders pause for a slow receiver only if its mailbox is nearly full. They do not pause if the limit on
-     * the number of messages is low, because a user sets such a limit to have messages dropped. */
+    /* Senders pause for a slow receiver only if its mailbox is nearly full. If the mailbox has a low limit on
+     * the number of messages, senders never pause for a slow receiver, because a user sets such a limit in
+     * order to have messages dropped. */
     bool protects_slow_receiver = busy.is_nearly_full && limit / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES;
     enum verdict verdict = judge(s, env_now_ms(rt->env), busy.length);
     if (verdict == STUCK || (verdict != KEEPS_UP && !protects_slow_receiver))

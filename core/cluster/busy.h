@@ -3,47 +3,51 @@
  * Owns:    the fields `pace` and `verdict` of each slot.
  * Threads: any. The results are only hints.
  *
- * A pause can make a sender miss a deadline, so the decision depends on how urgent it is:
+ * A pause can make a sender miss a deadline, so the decision depends on the receiver's progress and on how
+ * full its mailbox is:
  *
  *   the receiver is         senders pause if its mailbox is long, and
  *   keeping up              more than half full
  *   slow                    more than three quarters full, which is called nearly full
  *   stuck                   never, so the mailbox drops what exceeds its limit
  *
- * If the receiver is waiting for a reply or a message from a sender, a pause of that sender would block both.
- * Senders detect such a cycle of waits if it is visible on one node. Other cycles, such as those through a
- * pool or a third node, look like any slow call. A receiver that has waited in one call for BUSY_SLOW_MS
- * therefore counts as *blocked*. A sender that has a call to answer may then use the rest of the mailbox to
- * finish its turn. That sender pauses again before the mailbox is full, because its caller may be unrelated
- * to the receiver.
+ * If the receiver is waiting for a reply or a message from a sender, pausing that sender would block both
+ * processes. Senders detect such a cycle of waits if it is visible on one node. Other cycles, such as those
+ * through a pool or a third node, look like any slow call. A receiver that has waited in one call for
+ * BUSY_SLOW_MS therefore counts as *blocked*. A blocked receiver may be waiting, indirectly, for any sender
+ * that has a call to answer. Such a sender therefore does not pause, so that it can finish its turn. The call
+ * may be unrelated to the receiver, however, so the sender does pause just before the receiver's mailbox is
+ * full.
  *
- * If processes pause for each other in a cycle, the pauses end once those processes count as stuck. A verdict
- * lasts until the receiver has taken the messages that were waiting. Otherwise the same cycle would cause the
- * same delay again after every few messages.
+ * If processes pause for each other in a cycle, the pauses end once those processes count as stuck. The
+ * verdict that a receiver is slow, blocked or stuck lasts until the receiver has taken the messages that were
+ * waiting. Otherwise the same cycle would cause the same delay again after every few messages.
  *
- * lua/dozor/routing/progress.lua applies the same times to the queues that Lua code keeps. */
+ * lua/dozor/routing/progress.lua applies BUSY_SLOW_MS and BUSY_STUCK_MS to the queues that Lua code keeps. */
 #ifndef CLUSTER_BUSY_H
 #define CLUSTER_BUSY_H
 
 #include "proc/rt.h"
 
-/* A receiver is slow if it has taken fewer than two messages a second for this long. The time is shorter than a
- * call's default timeout, because the receiver may be waiting for the very sender that is pausing. */
+/* A receiver is slow if it has taken fewer than two messages a second for this long. This time is shorter
+ * than a call's default timeout, because the receiver may have called the very sender that is pausing. Such a
+ * pause should end before that call times out. */
 #define BUSY_SLOW_MS 4000u
-/* A receiver is stuck if it has taken nothing for this long. This time exceeds the default time limits of a
- * call and of a turn, so a receiver whose handler reaches either limit still loses no message. */
+/* A receiver is stuck if it has taken no message for this long. This time exceeds the default time limits of
+ * a call and of a turn, so a receiver whose handler reaches either limit still loses no message. */
 #define BUSY_STUCK_MS 15000u
 
 struct busy {
-    uint32_t length; /* the messages in the queue, or 0 if senders need not pause */
+    uint32_t length; /* the number of queued messages, or 0 if senders need not pause */
     bool is_nearly_full;
     bool is_blocked; /* the receiver may be waiting for a sender, and its mailbox still has room */
     /* The owner of the mailbox, or PID_NONE. For a mailbox on another node, see busy_mailboxes_find. */
     struct pid receiver;
 };
 
-/* Examines the mailbox of `to`, which is a process of this host. If that process has exited, and `name_id` is not 0,
- * examines the vacancy of that name, or else the mailbox of its new owner. */
+/* Examines the mailbox of `to`, which is a process of this host. If that process has exited and `name_id` is
+ * not 0, examines the vacancy of that name instead. If the name already has a new owner, examines the new
+ * owner's mailbox. */
 struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id);
 
 #endif

@@ -50,7 +50,8 @@ void busy_mailboxes_fini(struct busy_mailboxes *b)
 
 /* --- this node's mailboxes --- */
 
-/* Sets slot.waiting_nodes of `receiver` to the number of current announcements about its mailbox. */
+/* Counts the current announcements about the mailbox of `receiver`, and stores the count in the receiver's
+ * slot.waiting_nodes. */
 static void count_waiting_nodes(struct busy_mailboxes *b, struct pid receiver)
 {
     struct slot *slot = table_find(&b->rt->table, receiver);

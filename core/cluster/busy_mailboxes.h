@@ -1,8 +1,8 @@
-/* busy_mailboxes.h - back-pressure between nodes. A node announces a busy mailbox (cluster/busy.h) to each node
- * that sends to it, and that node's senders then pause (vm/process/pressure.h). The link keeps running, so
- * other processes are not delayed.
- * Owns:    the announcements that this node has made, those that it has received, rt.busy_remote_count,
- *          and the field `waiting_nodes` of each slot.
+/* busy_mailboxes.h - back-pressure between nodes. A node announces a busy mailbox (cluster/busy.h) to each
+ * node that sends to the mailbox, and the senders on those nodes then pause (vm/process/pressure.h). The link
+ * keeps running, so other processes are not delayed.
+ * Owns:    the announcements that this node has made or received, rt.busy_remote_count, and the field
+ *          `waiting_nodes` of each slot.
  * Threads: any for busy_mailboxes_find, and the system thread for the rest.
  * Fails:   an announcement is lost if memory runs out. A full mailbox then drops messages as usual. */
 #ifndef CLUSTER_BUSY_MAILBOXES_H
@@ -37,16 +37,18 @@ static inline uint64_t busy_mailboxes_key(const struct nodes *nodes, uint32_t no
     return hash_mix(hash_mix(id) + nodes_resolve(nodes, node));
 }
 
-/* Announces a busy destination to `node`, which has sent it a message under `id`. `busy` is the result of
- * busy_examine for `to` and `name_id`. An announcement about a name follows that name: it applies first to
- * the owner's mailbox, then to the vacancy, and then to the next owner's mailbox. */
+/* Tells `node` that a destination is busy. `node` has sent a message to that destination, and `id` is the
+ * destination's busy_mailboxes_id. `busy` is the result of busy_examine for `to` and `name_id`. An
+ * announcement about a name follows that name: it applies first to the owner's mailbox, then to the vacancy,
+ * and then to the next owner's mailbox. */
 void busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, uint64_t id, struct pid to,
                              uint32_t name_id, struct busy busy);
 /* Handles the body of a CLUSTER_BUSY frame from `node`. Errors: ERR_FORMAT. */
 int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_t *body, size_t len);
-/* Returns what another node has announced about a destination. The result has a `receiver` only if the mailbox is
- * nearly full, and that pid has no generation. If the receiver waits for other processes of its node, the result
- * names the last process of that chain instead, because that process may be calling a sender. */
+/* Returns what another node has announced about a destination. The result has a `receiver` only if the
+ * mailbox is nearly full, and that pid has no generation. If the mailbox's owner is waiting for a chain of
+ * other processes on its node, `receiver` is the last process of the chain instead of the owner, because that
+ * last process may be calling a sender. */
 struct busy busy_mailboxes_find(struct busy_mailboxes *b, uint64_t key);
 
 /* Renews, withdraws and expires announcements. busy_mailboxes_next returns the time of the next tick. */

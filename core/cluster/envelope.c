@@ -33,8 +33,8 @@ static_assert(sizeof(struct msg) <= NET_HEADROOM,
 
 /* --- order --- */
 
-/* The bit of net_order.receivers for all messages to names. Only the other node knows which process owns a
- * name. */
+/* All messages to names share this bit of net_order.receivers, because only the other node knows which
+ * process owns a name. */
 #define NAMED_RECEIVER (UINT64_C(1) << (NET_RECEIVERS - 1))
 
 static uint64_t key_of(struct pid p)
@@ -44,7 +44,8 @@ static uint64_t key_of(struct pid p)
     return key ? key : 1;
 }
 
-/* Returns any bit but NAMED_RECEIVER. Processes in neighbouring slots get different bits. */
+/* Returns the bit that stands for `p` in net_order.receivers. The result is never NAMED_RECEIVER. Processes
+ * in neighbouring slots get different bits. */
 static uint64_t receiver_bit(struct pid p)
 {
     return UINT64_C(1) << p.slot % (NET_RECEIVERS - 1);
@@ -60,8 +61,8 @@ uint64_t envelope_key(const struct msg *msg)
 
 struct net_order envelope_order(const struct msg *msg, bool is_named)
 {
-    /* A message to a name does not wait for messages to addresses. Its receiver is unknown here, so it would
-     * have to wait for all of them. */
+    /* A message to a name does not wait for messages to addresses. The name's owner is unknown here, so the
+     * message would have to wait for the messages to every address. */
     if (is_named)
         return (struct net_order){.receivers = NAMED_RECEIVER};
 

@@ -23,7 +23,9 @@ enum node_status {
 /* The contents of a heartbeat. */
 struct node_stats {
     uint64_t processes;
-    int64_t load; /* see proc/table.h; view_count_weight changes it between two heartbeats */
+    /* The sum of the weights of the node's children (proc/table.h). Between two heartbeats, view_count_weight
+     * adjusts the value. */
+    int64_t load;
     uint64_t uptime_ms;
     uint64_t returns; /* number of times that this incarnation has rejoined after being declared lost */
     bool draining;

@@ -82,8 +82,9 @@ static int send_spawn(struct remote_starts *r, struct thread *from, uint32_t nod
     return err;
 }
 
-/* Like send_spawn, but leaves out the child's weight. No selector chooses an older node for a child with a
- * weight, but a child may be restarted on such a node after an update has given the child a weight. */
+/* Like send_spawn, but leaves out the child's weight, for a node whose protocol is older than WEIGHT_VERSION.
+ * No selector chooses such a node for a child with a weight. However, an update may give a weight to a child
+ * that already runs there, and the child may then be restarted on the same node. */
 static int send_to_older_node(struct remote_starts *r, struct thread *from, uint32_t node,
                               const struct msg *m)
 {

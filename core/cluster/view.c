@@ -53,7 +53,7 @@ static uint32_t own_processes(const struct view *v)
     return atomic_load_explicit(&v->rt->table.count, memory_order_relaxed);
 }
 
-/* Returns the estimate of this host's load, which selectors see. */
+/* Returns this host's estimated load, which is the value that selectors see. */
 static int64_t own_load(const struct view *v)
 {
     return env_now_ms(v->rt->env) < v->expected_until_ms ? v->expected_load : table_weights(&v->rt->table);
@@ -155,7 +155,8 @@ void view_count_placed(struct view *v, uint32_t node)
             v->membership->nodes[i]->placed_since++;
 }
 
-/* A child that would exceed the capacity is not counted, because the node will probably decline it. */
+/* Returns `load` after `change`. A weight that would exceed the capacity is not added, because the node will
+ * probably decline that child. */
 static int64_t changed_load(int64_t load, int64_t change, int64_t capacity)
 {
     if (change > 0 && load + change > capacity)

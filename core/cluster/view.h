@@ -21,8 +21,8 @@ struct view {
      * The number is ignored after `promised_until_ms`. */
     uint32_t promised;
     uint64_t promised_until_ms;
-    /* The load that this host will have once the children recently placed or moved have arrived or left. The
-     * value is ignored after `expected_until_ms`. */
+    /* The load that this host will have once the children that were recently placed here have arrived, and
+     * the children that are being moved away have left. The value is ignored after `expected_until_ms`. */
     int64_t expected_load;
     uint64_t expected_until_ms;
     atomic_bool draining;
@@ -44,8 +44,8 @@ struct node_stats view_own_stats(const struct view *v);
  * and returns the total number. The id strings are valid only until the calling process returns control to
  * the scheduler. */
 size_t view_candidates(const struct view *v, struct candidate *out, size_t cap);
-/* Counts a process that was just placed on the node, and is not yet in the node's own
- * process count. `node` is 0 for this host. */
+/* Counts a process that was just placed on the node, and that the node's own process count does not include
+ * yet. `node` is 0 for this host. */
 void view_count_placed(struct view *v, uint32_t node);
 /* Changes the estimate of a node's load by the weight of a child that will arrive or leave. `node` is 0 for
  * this host. */

@@ -430,9 +430,9 @@ static const char *find_ca_bundle(void)
 }
 
 /* libcurl may be built with both a CA bundle and a CA directory, and a certificate may be in only one of
- * them. Parsing the bundle takes 40 ms, and libcurl caches the result only if it has no directory. The
- * directory is therefore given directly to OpenSSL. From 8.21 on, libcurl still parses the bundle for each
- * connection. */
+ * them. Parsing the bundle takes 40 ms, and libcurl caches the result only if no CA directory is set. The
+ * directory is therefore given directly to OpenSSL. This does not help with libcurl 8.21 and later, which
+ * parses the bundle for each connection anyway. */
 static CURLcode set_system_trust(const struct libcurl *curl, struct http_transfer *t)
 {
     CURLcode err = CURLE_OK;
@@ -488,7 +488,7 @@ static CURLcode set_options(const struct libcurl *curl, struct http_transfer *t)
     SET(PRIVATE, t);
     SET(ERRORBUFFER, t->curl_message);
     SET(NOSIGNAL, 1L);
-    SET(QUICK_EXIT, 1L); /* otherwise cancelling a transfer would wait for its name server */
+    SET(QUICK_EXIT, 1L); /* otherwise cancelling a transfer would wait for its DNS lookup */
 
     SET(PROTOCOLS_STR, "http,https");
     SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1); /* cancelling a request then closes its connection */

@@ -13,8 +13,8 @@ static bool is_unfinished(const struct order *o, unsigned lane, uint32_t number)
     return o->added[lane] - number < o->added[lane] - o->finished[lane];
 }
 
-/* Finds the newest unfinished message of `kind` to one of `receivers` in each of `lanes`. Returns false if there
- * is none. */
+/* For each lane in `lanes`, finds the newest unfinished message of `kind` that goes to one of `receivers`,
+ * and stores its number in `out`. Returns false if no lane has such a message. */
 static bool find_earlier(const struct order *o, const struct order_kind *kind, uint64_t receivers,
                          unsigned lanes, struct order_wait *out)
 {

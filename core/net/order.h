@@ -1,16 +1,16 @@
 /* order.h - keeps messages to the same receiver in order when they are in different lanes of a session.
  * Owns:    nothing. The caller frees each struct order_wait with mem_free.
  * Threads: any, under the lock that protects the session.
- * Fails:   ERR_NOMEM; the order is then unchanged.
+ * Fails:   ERR_NOMEM; the struct order is then unchanged.
  *
  * There are two kinds of message: most travel in their sender's lane, and some in their receiver's lane
- * (struct net_order). A message waits for the earlier messages of the other kind that have a receiver in
- * common with it. It does not wait for anything that was queued after those messages. A large message to
- * another receiver therefore delays it only if that large message precedes one of the awaited messages in its
- * lane. The oldest message of a session never waits, so lanes cannot deadlock.
+ * (struct net_order). A message waits for each earlier message of the other kind that has the same receiver.
+ * It does not wait for anything that was queued after the awaited messages. A large message to another
+ * receiver therefore causes a delay only if it is ahead of an awaited message in the same lane. The oldest
+ * message of a session never waits, so lanes cannot deadlock.
  *
- * The messages of each lane are numbered from 1. The numbers wrap around, which is harmless: an outdated number
- * can only make a message wait for an earlier one unnecessarily. */
+ * The messages of each lane are numbered from 1. The numbers wrap around, which is harmless: at worst, an
+ * outdated number makes a message wait unnecessarily for an earlier message. */
 #ifndef NET_ORDER_H
 #define NET_ORDER_H
 
@@ -18,11 +18,13 @@
 #include "net/frame.h"
 #include "net/transport.h"
 
-/* The messages of one kind: those in their senders' lanes, or those in their receivers'. */
+/* The messages of one kind: either all that travel in their sender's lane, or all that travel in their
+ * receiver's lane. */
 struct order_kind {
     /* The receiver bits of all messages of this kind since the lanes were last empty. */
     uint64_t receivers;
-    uint32_t last[NET_RECEIVERS][FRAME_LANES]; /* the number of the newest message to a receiver in a lane */
+    /* For each receiver bit and lane, the number of the newest message. */
+    uint32_t last[NET_RECEIVERS][FRAME_LANES];
 };
 
 /* Initialised by zeroing. */
@@ -33,14 +35,17 @@ struct order {
     struct order_kind by_sender, by_receiver;
 };
 
-/* For each lane, the number of the last message that must be finished first. */
+/* What a message waits for. For each lane, `after` has the number of the last message that must be finished
+ * before the waiting message is sent. */
 struct order_wait {
     uint32_t after[FRAME_LANES];
 };
 
-/* Records a message that joins the end of `lane`. Sets *wait to what the message must wait for, or to NULL. */
+/* Records a message that joins the end of `lane`. Sets *wait to what the message must wait for, or to
+ * NULL. */
 int order_add(struct order *o, unsigned lane, const struct net_order *message, struct order_wait **wait);
-/* Records that the last frame of the first message in `lane` has been numbered. */
+/* Records that the first message in `lane` is finished, which means that the session has numbered its last
+ * frame. */
 void order_finish(struct order *o, unsigned lane);
 /* True while one of the messages in `wait` is unfinished. */
 bool order_must_wait(const struct order *o, const struct order_wait *wait);

@@ -250,8 +250,8 @@ static struct session_message *first_of(const struct session_lane *lane)
     return list_entry(lane->messages.next, struct session_message, node);
 }
 
-/* Removes the first lane that need not wait from `turns`, and returns that lane. The waiting lanes before it
- * move to the back of `turns`. */
+/* Finds the first lane in `turns` whose next message need not wait, removes that lane from `turns`, and
+ * returns it. The lanes that are skipped move to the back of `turns`. */
 static struct session_lane *take_turn(struct session *s)
 {
     for (unsigned skipped = 0;; skipped++) {

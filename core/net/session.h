@@ -6,7 +6,7 @@
  *
  *     session_queue -> lane (chosen by key) -> session_next (round-robin over lanes) -> sent -> acknowledged
  *
- * A lane misses its turns while its first message waits for one in another lane (order.h).
+ * A lane misses its turns while its first message waits for a message in another lane (order.h).
  *
  * A frame is numbered when it is first written. After a reconnect, the frames that the peer has not received
  * are retransmitted with their original numbers. */

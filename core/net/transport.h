@@ -140,9 +140,10 @@ struct transport;
 #define NET_RECEIVERS 64u
 #define NET_ALL_LANES 0xffffu
 
-/* Describes which earlier messages with other keys a message must not overtake. An earlier message counts if
- * it has the opposite `is_by_receiver`, has a bit of `receivers` in common with this message, and is in one
- * of the lanes in `follows`. A zeroed struct orders a message by its key alone. */
+/* Keeps a message from overtaking certain earlier messages that have other keys. The message waits for an
+ * earlier message if three conditions hold: the two differ in `is_by_receiver`, their `receivers` have a bit
+ * in common, and the earlier message is in one of the lanes in `follows`. A zeroed struct orders a message by
+ * its key alone. */
 struct net_order {
     uint64_t receivers; /* a bit for each receiver, chosen by a hash */
     /* The next two fields share one word, so that a function can return them in a register without first
@@ -185,10 +186,11 @@ struct transport_ops {
     void (*redial)(struct transport *t, uint64_t peer);
     /* Stops dialling the node. An open session is not affected. */
     void (*forget)(struct transport *t, const char *node_id);
-    /* Queues one message, even while there is no connection. Messages with the same key keep their
-     * order; different keys are served round-robin, as far as parts->order allows. Returns ERR_NOCONNECTION if
-     * the session has ended, or ERR_OVERLOADED if the queue is full. After ERR_OVERLOADED, only SEND_RESERVED
-     * messages are accepted until half of the queue is free. Other errors: ERR_TOOLARGE, ERR_NOMEM. */
+    /* Queues one message, even while there is no connection. Messages with the same key keep their order;
+     * different keys are served round-robin, except where parts->order makes a message wait. Returns
+     * ERR_NOCONNECTION if the session has ended, or ERR_OVERLOADED if the queue is full. After
+     * ERR_OVERLOADED, only SEND_RESERVED messages are accepted until half of the queue is free. Other errors:
+     * ERR_TOOLARGE, ERR_NOMEM. */
     int (*send)(struct transport *t, uint64_t peer, uint64_t key, const struct net_parts *parts,
                 unsigned flags);
     /* Any thread. Writes the messages that were deferred with SEND_LATER. */

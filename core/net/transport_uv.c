@@ -438,9 +438,9 @@ static void port_close(struct conn *base)
 /* --- dialling --- */
 
 /* Ranks connection errors; the highest-ranking one is reported. A missing route ranks lowest. ECONNREFUSED
- * ranks below the other errors, because it proves that the node is gone only if no other address might reach
- * the node. ECONNRESET ranks highest, because the node's machine has answered, so the next dial need not wait
- * for a path, whatever has happened at the other addresses. */
+ * ranks below the remaining errors, because it proves that the node is gone only if no other address might
+ * reach the node. ECONNRESET ranks highest, because it shows that the node's machine has answered. Whatever
+ * has happened at the other addresses, the next dial then need not wait for the network path to recover. */
 static int error_rank(int status)
 {
     switch (status) {
@@ -459,8 +459,9 @@ static int error_rank(int status)
     }
 }
 
-/* A listening socket that closes resets the connections in its queue. Connecting then fails with ECONNRESET,
- * or getpeername with ENOTCONN, although the node's machine has answered. */
+/* When a listening socket closes, the kernel resets the connections that are waiting to be accepted. The dial
+ * then fails with ECONNRESET from connect(), or with ENOTCONN from getpeername(). In both cases the node's
+ * machine has answered, so the node does not count as unreachable. */
 static enum refusal refusal_of_dial(int status)
 {
     if (status == UV_ECONNRESET || status == UV_ENOTCONN)

@@ -11,9 +11,10 @@
 struct mailbox {
     struct msg *head;
     struct msg *tail;
-    /* A selective receive has found that no message up to and including this one can match. NULL if no
-     * message is ruled out. Only that search moves the pointer forwards. Removing this message moves the
-     * pointer to the previous one, and putting a message at the front resets it to NULL. */
+    /* The last message that a selective receive has ruled out: neither this message nor any before it can
+     * match. NULL if no message is ruled out. Only a selective receive moves the pointer forwards. If this
+     * message is removed, the pointer moves to the previous message. If a message is put at the front, the
+     * pointer is reset to NULL. */
     struct msg *ruled_out;
 };
 

@@ -141,13 +141,15 @@ int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s
  * NULL, *pid receives the pid of the reserved slot; killing that pid cancels the start. A spawned supervisor
  * replies with a different pid. */
 int spawn_send(struct thread *t, uint32_t thread, struct msg **take, struct pid *pid);
-/* Sends the SPAWN to its reserved slot, `m->to`, and counts the child's weight. If the weight does not fit, frees
- * the slot instead, and replies with the refusal. Takes ownership of the message. */
+/* Sends the SPAWN to its reserved slot, `m->to`, and adds the child's weight to the node's load. If the
+ * weight exceeds the free capacity, frees the slot instead, and replies with an error (spawn_refuse_weight).
+ * Takes ownership of the message. */
 void spawn_admit(struct thread *t, struct msg *m, uint32_t weight);
 /* Builds the error with which the node `node_id` declines a child. The error has the field `weight`, which
  * shows that the cause is a lack of capacity. */
 void spawn_build_no_room(const struct table *t, struct build *b, const char *node_id, int64_t weight);
-/* Replies to a SPAWN that this node has no room for the weight. The reply comes from the pid `by`. */
+/* Answers the SPAWN `m` with an error, which says that this node has no room for `weight`. The reply comes
+ * from the pid `by`. */
 void spawn_refuse_weight(struct thread *t, const struct msg *m, struct pid by, uint32_t weight);
 
 /* Sets the role that the SPAWN requests. Call it before the new process first runs. */

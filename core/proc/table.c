@@ -157,8 +157,8 @@ bool table_add_weight(struct table *t, int64_t change, bool must_fit)
 
 bool table_set_weight(struct table *t, struct pid pid, uint32_t weight, bool must_fit)
 {
-    /* If the slot is found, a concurrent table_release has not taken the lock yet, and will therefore
-     * subtract the new weight. */
+    /* A table_release may run concurrently. If the slot is still found here, that call has not taken the lock
+     * yet, so it will subtract the new weight. */
     pthread_mutex_lock(&t->lock);
     struct slot *s = table_find(t, pid);
     bool fits = !s || add_weight(t, (int64_t)weight - s->weight, must_fit);

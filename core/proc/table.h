@@ -30,12 +30,13 @@ enum rank {
     RANK_ESSENTIAL, /* ignores kills, stops and links. If it fails, the host stops instead of restarting it */
 };
 
-/* A receiver's progress, as observed by its senders (cluster/busy.c). It fits into one atomic access. */
+/* A receiver's progress, as observed by its senders (cluster/busy.c). The struct is small enough to be read
+ * or written atomically. */
 struct pace {
     uint64_t is_known : 1;
     uint64_t taken : 16;     /* the low bits of slot.taken */
-    uint64_t moved_ms : 39;  /* when that value was first seen; the field lasts for 17 years of uptime */
-    uint64_t slow_ticks : 8; /* for how long the receiver had been slow by then */
+    uint64_t moved_ms : 39;  /* when `taken` last changed, as seen by a sender; overflows after 17 years */
+    uint64_t slow_ticks : 8; /* how long the receiver had been slow at `moved_ms` */
 };
 
 struct slot {
@@ -57,13 +58,14 @@ struct slot {
     _Atomic uint8_t killed;   /* a KILL has been posted to the process's thread */
     _Atomic uint8_t ending;   /* the process is certain to exit, or has been sent a KILL */
     uint32_t weight;          /* the process's part of table.weights; protected by the table's lock */
-    /* This field and the next three are hints for back-pressure (cluster/busy.h). `taken` measures progress: it grows
-     * when the process dequeues a message, and when the process itself pauses as a sender. */
+    /* This field and the next three are hints for back-pressure (cluster/busy.h). `taken` measures progress:
+     * it grows when the process dequeues a message, and when the process itself pauses as a sender. */
     _Atomic uint32_t taken;
     _Atomic struct pace pace;
-    _Atomic uint32_t verdict; /* the senders' saved verdict on that progress (cluster/busy.c) */
-    /* What the process is waiting for: 0, AWAITED_IN_CALL or AWAITED_IN_PAUSE. If the callee, or the receiver
-     * that has caused the pause, is on this host, the value also contains that process's slot index. */
+    _Atomic uint32_t verdict; /* the senders' saved verdict on the process's progress (cluster/busy.c) */
+    /* AWAITED_IN_CALL while the process waits for a callee, AWAITED_IN_PAUSE while it pauses for a busy
+     * receiver, and otherwise 0. If the callee or the receiver is on this host, its slot index is added to
+     * the value. */
     _Atomic uint32_t awaited;
     /* A busy thread does not read its inbox, so the sender of a STOP or a REQ_HAND_OVER records the message
      * in the next two flags. handover.c uses them to detect a missed save. */
@@ -106,7 +108,7 @@ struct table {
     /* Counts the calls of table_set_parent_of, each of which may change the results of table_branch. */
     _Atomic uint64_t adoptions;
     _Atomic int64_t weights;  /* the node's load; written under the lock */
-    _Atomic int64_t capacity; /* the limit of that load, or NO_CAPACITY */
+    _Atomic int64_t capacity; /* the upper limit for `weights`, or NO_CAPACITY */
 };
 
 int table_init(struct table *t);
@@ -243,10 +245,11 @@ static inline void table_set_awaited(struct slot *s, uint32_t index)
     atomic_store_explicit(&s->awaited, index, memory_order_relaxed); /* relaxed: only a hint */
 }
 
-/* The node's *load* is the sum of its children's weights, and its capacity limits that sum. A child of an
- * ordinary supervisor counts from the reservation of its slot until table_release. The coordinator adds and
- * subtracts the weights of shared children itself (lua/dozor/coordinator/capacity.lua). The check and the
- * count of a weight are one step, under the table's lock, so any thread may call these functions. */
+/* The node's *load* is the sum of the weights of the children that run on the node, and the node's *capacity*
+ * limits that sum. The weight of an ordinary supervisor's child counts from the reservation of the child's
+ * slot until table_release. For shared children, the coordinator itself adds and subtracts the weights
+ * (lua/dozor/coordinator/capacity.lua). A weight is checked and added in one step under the table's lock, so
+ * any thread may call the following functions. */
 
 /* relaxed, in the next two functions: the numbers publish no other data. */
 static inline int64_t table_weights(const struct table *t)
@@ -260,11 +263,13 @@ static inline int64_t table_capacity(const struct table *t)
 /* True if the load may change by `change`. A decrease is always allowed, even if the load stays above the
  * capacity. */
 bool table_weight_fits(const struct table *t, int64_t change);
-/* Changes the load. With `must_fit`, changes nothing and returns false unless table_weight_fits is true. */
+/* Changes the load. If `must_fit` is set and the change does not fit (table_weight_fits), changes nothing and
+ * returns false. */
 bool table_add_weight(struct table *t, int64_t change, bool must_fit);
 /* Like table_add_weight, but replaces the weight of a process or a reserved slot. Ignores a dead pid. */
 bool table_set_weight(struct table *t, struct pid pid, uint32_t weight, bool must_fit);
-/* Gives the weight of a relay (relay.h) to its successor, which has none. Both pids must be alive. */
+/* Gives the weight of a relay (relay.h) to its successor, which must have no weight yet. Both pids must be
+ * alive. */
 void table_pass_weight(struct table *t, struct pid relay, struct pid successor);
 
 /* Sets the mailbox limits; 0 selects the default. */
@@ -312,11 +317,12 @@ static inline void table_give_back_local(struct slot *s, uint32_t bytes)
     table_count_progress(s);
 }
 
-/* Returns `limit` plus the sends and casts that can be in flight on `links` full links. */
+/* Returns the mailbox limit `limit`, raised by the sends and casts that can be in flight from other nodes.
+ * `links` is the number of links to allow for, each of which is assumed to be full. */
 uint64_t table_overdrawn_limit(uint64_t limit, uint32_t links);
 /* Like table_reserve_room, but applies table_overdrawn_limit. Call it for a mailbox that is full. When
- * another node is asked to pause, it may already have filled its link. The mailbox must accept those
- * messages, however low its own limit is. */
+ * another node is asked to pause, it may already have filled its link. The mailbox must accept the messages
+ * in that link, however low its own limit is. */
 bool table_overdraw_room(struct slot *s, uint32_t gen, uint32_t bytes, uint32_t links);
 
 /* The following functions are for back-pressure. Any thread may call them, and the results are only hints. */
@@ -329,9 +335,10 @@ static inline bool table_is_long(uint64_t load)
 {
     return load / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES || (load & LOAD_BYTES) > MAILBOX_LONG_BYTES;
 }
-/* Follows the calls and pauses in which `s` waits for other processes of this host. Returns the process that
- * waits for the slot `wanted`, or else the last process of that chain. Returns NULL if the chain is too long
- * to follow, or has a cycle. */
+/* Follows the chain of waits that begins at `s`. In that chain, each process has called, or is pausing for,
+ * the next process on this host. Returns the process that waits for the slot index `wanted`. If no process
+ * does, returns the last process of the chain. Returns NULL if the chain is too long to follow, or has a
+ * cycle. */
 const struct slot *table_follow_waits(const struct table *t, const struct slot *s, uint32_t wanted);
 
 /* Iterates over the pids of all live, visible processes in slot order. Set *index to 0 before the first call.

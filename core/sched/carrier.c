@@ -32,7 +32,8 @@ void carrier_settle(struct carrier *c)
     (void)pthread_setname_np(pthread_self(), name);
 }
 
-/* Unlike pthread_setname_np, a write to /proc is harmless if the thread has ended meanwhile. */
+/* Writes to /proc instead of calling pthread_setname_np, because the write is harmless if the thread has
+ * ended meanwhile. */
 void carrier_rename(const struct worker *w)
 {
     char path[48];
@@ -72,7 +73,8 @@ struct thread_settings carrier_read_settings(void)
     return settings;
 }
 
-/* True if a thread that the calling one creates will have another priority or affinity than the first workers. */
+/* True if the calling thread's priority or affinity differs from that of the first workers. A thread that the
+ * caller creates would inherit the difference. */
 static bool has_own_settings(const struct sched *s)
 {
     struct thread_settings own = carrier_read_settings();
@@ -86,7 +88,8 @@ struct carrier *carrier_new(struct worker *home)
     if (!worker_is_system(home) && has_own_settings(home->sched))
         worker_pin(home);
 
-    /* A worker's start may fail repeatedly, so its carrier is reused, and the list does not grow. */
+    /* A worker's start may fail repeatedly. Each attempt reuses the carrier, so that the list of carriers
+     * does not grow. */
     struct carrier *c = worker_carrier(home);
     if (c) {
         ASSERT(c->home == home && !atomic_load_explicit(&c->is_alive, memory_order_relaxed));

@@ -1,42 +1,44 @@
-/* carrier.h - an OS thread of the scheduler. A worker is the state that such a thread runs.
+/* carrier.h - an OS thread of the scheduler. A worker is the data that such a thread runs.
  * Owns:    the scheduler's list of carriers, and their profile timers.
  * Threads: the carrier's own thread, unless a function states otherwise.
- * Fails:   carrier_new returns NULL without memory.
+ * Fails:   carrier_new returns NULL if memory runs out.
  *
- * There is one carrier for each worker, including the system thread. A carrier has one worker as its *home*, but
- * may run others briefly, and two carriers may exchange their homes (visit.h). So whatever belongs to the OS
- * thread, such as its id, its CPU clock or its stack, must be read through worker_carrier, and no thread-local
- * variable can identify a worker. */
+ * There is one carrier for each worker, including the system thread. A carrier has one worker as its *home*,
+ * but may run other workers briefly, and two carriers may exchange their homes (visit.h). So whatever belongs
+ * to the OS thread, such as its id, its CPU clock or its stack, must be read through worker_carrier, and no
+ * thread-local variable can identify a worker. */
 #ifndef SCHED_CARRIER_H
 #define SCHED_CARRIER_H
 
 #include "sched/state.h"
 
-/* Returns the carrier for a thread that is about to be created for `home`. That is a new one, unless an earlier
- * thread has failed to start the worker. Call it on the creating thread. If that thread has changed its priority or its
- * affinity, `home` is pinned. */
+/* Returns the carrier for a thread that is about to be created for `home`. The carrier is new, unless an
+ * earlier thread has failed to start the worker, in which case that thread's carrier is reused. Call this
+ * function on the creating thread. If the creating thread has changed its priority or affinity, the function
+ * pins `home`, unless `home` is the system thread. */
 struct carrier *carrier_new(struct worker *home);
-/* Records the identity of the calling thread, which then runs its home. */
+/* Records the calling thread's ids in `c`, and makes the thread enter its home. */
 void carrier_begin(struct carrier *c);
 /* Call it when the thread has finished with its home. */
 void carrier_end(struct carrier *c);
-/* Frees the carriers, except those of threads that are stuck. Call it on the thread of the scheduler's owner. */
+/* Frees all carriers whose threads are not stuck. Call it on the thread that owns the scheduler. */
 void carrier_delete_all(struct sched *s);
 
-/* Returns the settings of the calling thread. Any thread. */
+/* Returns the priority and affinity of the calling thread. Any thread. */
 struct thread_settings carrier_read_settings(void);
 
-/* Makes the worker that the thread is running its home, and names the thread after that worker. */
+/* Sets the thread's home to the worker that the thread is running, and gives the thread that worker's
+ * name. */
 void carrier_settle(struct carrier *c);
-/* Names the thread that is running `w` after `w`. Use it for a visitor that has not called carrier_settle
- * yet. Any thread. */
+/* Gives the name of `w` to the thread that is running `w`. Use it if a visitor has got `w` as its home, but
+ * has not called carrier_settle yet. Any thread. */
 void carrier_rename(const struct worker *w);
-/* Returns the address below which the calling thread's stack is too full to resume a coroutine, or 0 if that is
- * unknown. Any thread. */
+/* Returns the address below which the calling thread's stack is too full to resume a coroutine, or 0 if the
+ * stack's bounds are unknown. Any thread. */
 uintptr_t carrier_stack_floor(void);
 
-/* Returns the thread that is running `w`, or that ran it last. Returns NULL if the scheduler has no threads. Any
- * thread. */
+/* Returns the thread that is running `w`, or that ran it last. Returns NULL if the scheduler has no threads.
+ * Any thread. */
 static inline struct carrier *worker_carrier(const struct worker *w)
 {
     /* acquire: pairs with carrier_enter. */
@@ -57,7 +59,7 @@ static inline bool worker_is_here(const struct worker *w)
     return c && pthread_equal(c->id, pthread_self()) && carrier_running(c) == w;
 }
 
-/* Records that the thread runs `w` from now on. No other thread may be running it. */
+/* Records that the thread runs `w` from now on. No other thread may be running `w`. */
 static inline void carrier_enter(struct carrier *c, struct worker *w)
 {
     ASSERT(!carrier_running(c) && !w->is_entered);
@@ -68,24 +70,25 @@ static inline void carrier_enter(struct carrier *c, struct worker *w)
     atomic_store_explicit(&c->running, w, memory_order_release);
 }
 
-/* Call it before another thread can take `w`. Afterwards, this thread's signal handlers leave `w` alone. */
+/* Records that the thread has stopped running `w`. Call it before another thread can take `w`. Afterwards,
+ * this thread's signal handlers leave `w` alone. */
 static inline void carrier_leave(struct carrier *c, struct worker *w)
 {
     ASSERT(carrier_running(c) == w && worker_carrier(w) == c && w->is_entered);
     w->is_entered = false;
-    /* relaxed: the release that hands `w` over comes later. */
+    /* relaxed: `w` is handed to another thread only by a later release operation. */
     atomic_store_explicit(&c->running, NULL, memory_order_relaxed);
 }
 
-/* Keeps the worker on the calling thread for ever. Call it before foreign code first runs on the worker, because
- * such code may have thread-local state. */
+/* Keeps the worker on the calling thread for ever. Call it before foreign code first runs on the worker,
+ * because such code may have thread-local state. */
 static inline void worker_pin(struct worker *w)
 {
     /* relaxed: other threads use the flag only as a hint. */
     atomic_store_explicit(&w->is_pinned, true, memory_order_relaxed);
 }
 
-/* Any thread, but the result is certain only on the thread that holds the worker. */
+/* Any thread may call this function, but the result may be stale unless the thread holds the worker. */
 static inline bool worker_is_pinned(const struct worker *w)
 {
     return atomic_load_explicit(&w->is_pinned, memory_order_relaxed);

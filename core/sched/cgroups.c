@@ -34,7 +34,7 @@ static void visit_upwards(const char *root, const char *group, void (*visit)(voi
     }
 }
 
-/* True if the comma-separated list of cgroup v1 controllers includes this one. */
+/* True if the comma-separated list of cgroup v1 controllers includes `name`. */
 static bool has_controller(const char *controllers, const char *name)
 {
     size_t len = strlen(name);

@@ -22,7 +22,8 @@ static uint32_t limit_of(const char *dir)
     return (uint32_t)((used - 1) / of + 1);
 }
 
-/* Lowers `ctx`, a number of cores, to the quota of one group. */
+/* `ctx` points to a number of cores. Lowers that number to the CPU quota of the group in `dir`, if the quota
+ * is smaller. */
 static void apply_limit(void *ctx, const char *dir)
 {
     uint32_t *least = ctx, limit = limit_of(dir);

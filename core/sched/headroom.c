@@ -18,9 +18,10 @@
 /* The keys in /proc/self/status whose values, in KiB, add up to this process's memory. */
 static const char *const own_keys[] = {"\nRssAnon:", "\nRssShmem:", "\nVmSwap:", NULL};
 
-/* The keys in memory.stat whose values, in bytes, add up to a group's memory. The first row whose first key
- * occurs in the file is used. The kernel's counts of active and inactive pages include shared memory. Unlike
- * `anon`, they omit the pages that a program has freed lazily. */
+/* The keys in memory.stat whose values, in bytes, add up to a group's memory. Each row is an alternative set
+ * of keys. The rows are tried in order, and a row is used if the file contains the row's first key. The
+ * kernel's counts of active and inactive pages include shared memory. Unlike `anon`, those counts omit the
+ * pages that a program has freed lazily. */
 static const char *const group_keys[][8] = {
     {"\ntotal_active_anon ", "\ntotal_inactive_anon ", "\ntotal_unevictable ",
      "\ntotal_swap "}, /* cgroup v1 */
@@ -65,8 +66,8 @@ static void close_group(const struct headroom *h)
     close_if_open(h->swapped_fd);
 }
 
-/* Chooses this group if its limit is the lowest so far. Without any limit, the program's own group is chosen,
- * because that group may get a limit later. */
+/* Chooses this group if its limit is the lowest so far. If no group has a limit, the program's own group is
+ * chosen, because that group may get a limit later. */
 static void consider_group(void *ctx, const char *dir)
 {
     struct headroom *h = ctx;
@@ -159,7 +160,7 @@ static uint64_t used_by_group(struct headroom *h, char text[FILE_BYTES])
     static const char *const socket_keys[] = {"\nsock ", NULL};
     atomic_store_explicit(&h->socket_bytes, sum_of(text, socket_keys), memory_order_relaxed);
 
-    /* A page that has been read back from swap may keep its place there, and must not count twice. */
+    /* A page that has been read back from swap may still have a copy in swap. It must not count twice. */
     static const char *const cached_keys[] = {"\nswapcached ", NULL};
     swapped = minus(swapped, sum_of(text, cached_keys));
 
@@ -170,7 +171,7 @@ static uint64_t used_by_group(struct headroom *h, char text[FILE_BYTES])
 }
 
 /* The limit is read each time, because a container can be resized while it runs. The group's statistics may
- * lag behind those of this process, so the larger usage counts. */
+ * lag behind the statistics of this process, so the larger of the two usages counts. */
 static void measure(struct headroom *h, uint64_t now_ns)
 {
     char text[FILE_BYTES];
@@ -233,9 +234,9 @@ bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total, uint64
         return false;
 
     struct headroom_reading node = headroom_read(h);
-    /* If other clients have buffers as large as this one, more such buffers are likely to follow. The node
-     * then needs room to produce one more (LARGE_COPIES) and to keep it. This allowance is at most the size
-     * of the other clients' buffers. */
+    /* If other clients have buffers as large as `bytes`, more such buffers are likely to follow. The node
+     * then needs room to produce another buffer, which takes LARGE_COPIES copies, and room to keep that
+     * buffer. This extra room is capped at the total size of the other clients' buffers. */
     uint64_t used = node.used + coming + smaller((LARGE_COPIES + 1) * bytes, minus(total, bytes));
     if (used <= node.limit - node.limit / REFUSING_PART || used + total <= headroom_scale(node))
         return false;

@@ -21,8 +21,9 @@
 /* Wakes the thread if it is sleeping. The caller must first publish the work with seq_cst ordering. Any
  * thread. */
 void worker_wake(struct worker *w);
-/* Like worker_wake, during a round of `from`. Records how long the wakeup takes, because `w` may displace the caller
- * from its core, and that time must not count towards the round (visit_step). */
+/* Like worker_wake, for a call during a round of `from`. Also records how long the wakeup takes. The woken
+ * thread may displace the caller from its core, and that delay must not count towards the duration of the
+ * round (visit_step). */
 void worker_wake_from(struct worker *from, struct worker *w);
 /* Makes `from` wake `thread` at its next worker_wake_owed, or once it has delayed OWED_MESSAGES wakeups. In a burst
  * of messages, a receiver that shares the sender's core would otherwise displace it after every few. */

@@ -21,12 +21,13 @@ static uint64_t later_of(uint64_t a_ns, uint64_t b_ns)
 
 /* --- who holds a worker --- */
 
-/* The values of `holder`. A smaller value means that a visitor holds the worker, and is the thread index of the
- * visitor's home, which the sleeper may take in exchange. */
+/* `holder` has one of the following values, or a smaller value while a visitor holds the worker. The smaller
+ * value is the thread index of the visitor's home, which the sleeper may take in exchange. */
 enum : uint32_t {
-    HELD_AT_HOME = THREADS_MAX, /* by the thread whose home it is */
+    HELD_AT_HOME = THREADS_MAX, /* held by the thread that has the worker as its home */
     HELD_BY_NOBODY,             /* the worker is lent, and has no visitor */
-    HELD_BRIEFLY, /* by a visitor that cannot give up its home; only the system thread has such visitors */
+    /* Held by a visitor that cannot give up its home. Only the system thread has such visitors. */
+    HELD_BRIEFLY,
 };
 
 static uint32_t as_visitor(const struct carrier *c)
@@ -36,13 +37,14 @@ static uint32_t as_visitor(const struct carrier *c)
 
 static bool change_holder(struct worker *w, uint32_t from, uint32_t to)
 {
-    /* acq_rel: the next holder sees the previous holder's writes, both to this worker and to its own home. */
+    /* acq_rel: the next holder sees the previous holder's writes, both to `w` and to the previous holder's
+     * home. */
     return atomic_compare_exchange_strong_explicit(&w->lending.holder, &from, to, memory_order_acq_rel,
                                                    memory_order_relaxed);
 }
 
-/* Tries to take a lent worker for a visit. The sleeper may take the thread's home at any time afterwards, so the
- * thread leaves its home first. */
+/* Tries to take a lent worker for a visit. Once the visit has begun, the sleeper may take the visitor's home
+ * at any time, so the visitor leaves its home first. */
 static bool try_to_enter(struct carrier *c, struct worker *w, uint32_t visitor)
 {
     carrier_leave(c, c->home);
@@ -52,7 +54,8 @@ static bool try_to_enter(struct carrier *c, struct worker *w, uint32_t visitor)
     return has_entered;
 }
 
-/* Ends a visit. Returns false, and remains in `w`, if the sleeper has taken the thread's home. */
+/* Ends a visit. If the sleeper has taken the visitor's home, returns false, and the visitor keeps running
+ * `w`. */
 static bool try_to_return(struct carrier *c, struct worker *w, uint32_t visitor)
 {
     carrier_leave(c, w);
@@ -62,7 +65,8 @@ static bool try_to_return(struct carrier *c, struct worker *w, uint32_t visitor)
     return has_returned;
 }
 
-/* Ends the loan of `w`. Returns the worker that the sleeper holds afterwards: `w`, or the home of its visitor. */
+/* Ends the loan of `w`. Returns the worker that the sleeper holds afterwards: `w`, or the home of its
+ * visitor. */
 static struct worker *take_back(struct worker *w)
 {
     for (;;) {
@@ -79,7 +83,8 @@ static struct worker *take_back(struct worker *w)
 
 /* --- the nudge --- */
 
-/* The timer is not in the worker's loop, because a visitor that polls the loop would swallow its event. */
+/* The nudge's timer is not registered with the worker's loop, because a visitor that polls the loop would
+ * consume the timer's event. */
 int visit_init(struct worker *w)
 {
     atomic_init(&w->lending.holder, HELD_AT_HOME);
@@ -98,7 +103,8 @@ void visit_fini(struct worker *w)
         close(w->lending.nudge);
 }
 
-/* Returns when the nudge expires, or 0. If it returns a time, the sleeper has yet to wake and look for work. */
+/* Returns the time at which the nudge expires, or 0 if no nudge is pending. While a nudge is pending, the
+ * sleeper is certain to wake and look for work. */
 static uint64_t nudge_due_ns(const struct worker *w)
 {
     /* seq_cst: pairs with take_nudge. */
@@ -112,8 +118,9 @@ static void start_timer(struct worker *w, uint64_t delay_ns)
     ASSERT(!err);
 }
 
-/* Makes the nudge expire in about NUDGE_NS. `now_ns` may be stale. Any thread. Setting a timer can take longer than
- * several requests, so a running timer is left alone, and the sleeper sets it again for the rest of the time. */
+/* Makes the nudge expire in about NUDGE_NS. `now_ns` may be stale. Any thread. Setting a timer can take
+ * longer than several requests, so a running timer is left alone. When that timer fires too early, the
+ * sleeper sets it again for the remaining time (take_nudge). */
 static void restart_nudge(struct worker *w, uint64_t now_ns)
 {
     /* Most visits return here without a store, so the cache line stays shared. */
@@ -128,21 +135,23 @@ static void restart_nudge(struct worker *w, uint64_t now_ns)
 /* Makes sure that the sleeper wakes within NUDGE_NS. Any thread. */
 static void set_nudge(struct worker *w, uint64_t now_ns)
 {
-    /* Only visit_watch postpones the nudge of a watched worker, so that a watch ends once the watcher has no
-     * events to handle, or is too busy for them. relaxed: the sleeper wakes in time in either case. */
+    /* While a worker is watched, only visit_watch postpones its nudge. The nudge therefore expires, and ends
+     * the watch, once the watcher has no events to handle or is too busy to handle them. relaxed: even if the
+     * value is stale, the sleeper wakes in time. */
     bool is_watched = atomic_load_explicit(&w->lending.watcher, memory_order_relaxed) != nullptr;
     if (!is_watched || nudge_due_ns(w) == 0)
         restart_nudge(w, now_ns);
 }
 
-/* Call when the timer has fired. Returns false, and sets the timer again, if the nudge has been postponed. */
+/* Call when the timer has fired. Returns true if the nudge has expired. If the nudge has been postponed, sets
+ * the timer again and returns false. */
 static bool take_nudge(struct worker *w)
 {
     uint64_t expiries, due_ns = nudge_due_ns(w);
     (void)!read(w->lending.nudge, &expiries, sizeof expiries);
 
     do {
-        /* The difference is huge if that time has passed, or if a test has stopped the node's clock. */
+        /* `left_ns` is huge if `due_ns` has passed, or if a test has stopped the node's clock. */
         uint64_t left_ns = due_ns - uv_hrtime();
         if (left_ns > BRIEF_NS && left_ns <= NUDGE_NS) {
             start_timer(w, left_ns);
@@ -156,7 +165,8 @@ static bool take_nudge(struct worker *w)
 
 /* --- the pace of a worker --- */
 
-/* A sample is capped, so that one long round, or a preemption, does not take an average over its limit. */
+/* Adds a duration to a moving average. The duration is capped, so that a single long round or preemption does
+ * not push the average over `limit_ns`. */
 static void add_sample(uint64_t *average_ns, uint64_t from_ns, uint64_t to_ns, uint64_t limit_ns)
 {
     uint64_t ns = later_of(from_ns, to_ns) - from_ns;
@@ -171,15 +181,16 @@ uint64_t visit_step(struct worker *w, uint64_t now_ns)
     ASSERT(worker_is_here(w));
 
     now_ns = later_of(now_ns, w->thread.now_ns);
-    /* In a tiny round, the start time is close to the time of the first message, and saves a clock read. */
+    /* In a tiny round, the first message is sent soon after the start. The start time therefore serves as the
+     * time of that message, which saves a clock read. */
     if (l->posted_ns == 0 && l->small_round_ns < TINY_NS)
         l->posted_ns = now_ns;
 
     bool has_worked = sched_step_at(w, now_ns);
     uint64_t end_ns = worker_read_clock(w);
 
-    /* The time spent on waking threads is excluded. Otherwise the rounds would stay too long for visits to
-     * replace those wakeups. */
+    /* The time spent on waking threads is excluded. Otherwise the wakeups would make the rounds count as
+     * long, and visits would never begin to replace the wakeups. */
     uint64_t own_end_ns = end_ns - l->waking_ns;
     if (has_worked) {
         add_sample(&l->round_ns, now_ns, own_end_ns, BRIEF_NS);
@@ -194,14 +205,16 @@ uint64_t visit_step(struct worker *w, uint64_t now_ns)
 bool visit_may_lend(const struct worker *w)
 {
     const struct lending *l = &w->lending;
-    /* A visitor neither stops a worker nor renews its state. relaxed: the next visit looks again. */
+    /* A worker that is about to stop or to renew its Lua state is not lent, because a visitor does neither.
+     * relaxed: `stopping` is read again at the next visit. */
     bool is_ending =
         atomic_load_explicit(&w->stopping, memory_order_relaxed) || !pid_is_none(w->renews_after);
     bool needs_its_thread = is_ending || worker_is_pinned(w) || visit_is_watcher(w);
     return l->patience > 0 && l->round_ns < BRIEF_NS && !needs_its_thread;
 }
 
-/* True if a receiver would gain from running beside the sender, instead of after it. */
+/* True if the sender is likely to keep running after it has sent a message. The receiver should then run in
+ * parallel with the sender, instead of after it. */
 static bool runs_on_after_sending(struct worker *from)
 {
     const struct lending *l = &from->lending;
@@ -219,7 +232,8 @@ static bool may_visit(const struct carrier *c, const struct worker *w)
 /* Returns false if the caller must wake `w` instead. */
 static bool add_visit(struct carrier *c, struct worker *w, uint64_t now_ns)
 {
-    /* If `w` is already listed but its nudge has expired, this round is taking long, so `w` must be woken. */
+    /* If `w` is already listed but its nudge has expired, the sender's current round is taking a long time,
+     * so `w` must be woken. */
     for (uint32_t i = 0; i < c->due_count; i++)
         if (c->due[i] == w)
             return nudge_due_ns(w) != 0;
@@ -254,12 +268,14 @@ static bool plan_visit(struct worker *from, struct worker *w)
     return false;
 }
 
-/* Counts the rounds in quick succession in which the system thread has sent a message to this idle worker, and
- * could not visit it. Such a worker becomes the watcher. */
+/* Called when the system thread has sent a message to `w` and cannot visit `w`. Counts the rounds in quick
+ * succession in which that happens while `w` is idle. After WATCH_AFTER such rounds, `w` becomes the
+ * watcher. */
 static void note_fed(struct worker *system, struct worker *w)
 {
     struct lending *l = &system->lending;
-    /* relaxed: a hint. A reply to the visitor's own home wakes no thread. */
+    /* A message to the home of the system thread's visitor is not counted, because it wakes no thread.
+     * relaxed: `turn` is only a hint. */
     if (atomic_load_explicit(&w->turn, memory_order_relaxed) != 0 || w == worker_carrier(system)->home)
         return;
 
@@ -290,8 +306,9 @@ void visit_or_wake(struct worker *from, struct worker *w, bool may_wait)
 
 /* --- the visitor --- */
 
-/* Runs a round of `w`, and then its event loop if the round has left work there, such as a descriptor to
- * register. A timer that is due later needs no care, because the sleeper wakes soon after the last visit. */
+/* Runs a round of `w`. Then runs the event loop of `w` if the round has left work for the loop, such as a
+ * descriptor to register. The visitor can ignore timers that are due later, because the sleeper wakes soon
+ * after the last visit and then waits for those timers. */
 static void run_guest_round(struct worker *w, uint64_t now_ns)
 {
     if (now_ns >= w->next_loop_ns)
@@ -329,11 +346,14 @@ static bool end_visit(struct carrier *c, struct worker *w, uint32_t visitor, uin
 static uint64_t stay(struct carrier *c, struct worker *w, uint32_t visitor, uint64_t now_ns)
 {
     set_nudge(w, now_ns);
-    if (pid_is_none(w->renews_after)) /* otherwise a new process could start in the old state */
+    /* The round is skipped if `w` is about to renew its Lua state, because a new process could otherwise
+     * start in the old state. */
+    if (pid_is_none(w->renews_after))
         run_guest_round(w, now_ns);
     now_ns = later_of(now_ns, w->thread.now_ns);
 
-    /* A worker that has just been pinned stays with this thread. Its nudge makes the sleeper take our home. */
+    /* If `w` was pinned during the visit, it stays with this thread. The nudge then wakes the sleeper of `w`,
+     * which takes this thread's former home. */
     if (worker_is_pinned(w) || !end_visit(c, w, visitor, now_ns)) {
         ASSERT(visitor != HELD_BRIEFLY);
         w->next_loop_ns = 0; /* the sleeper may have woken for an event of this loop */
@@ -356,8 +376,8 @@ static uint64_t visit(struct carrier *c, struct worker *w, uint64_t now_ns)
     return now_ns;
 }
 
-/* True once several workers have been ready for BRIEF_NS without a break. Each of them should then run on
- * its own thread. */
+/* True once several workers have been ready for BRIEF_NS without a break. Each of those workers should then
+ * run on its own thread. */
 static bool is_crowded(struct carrier *c, uint64_t now_ns)
 {
     if (c->due_count == 1 && !worker_has_work(c->home))
@@ -374,8 +394,8 @@ uint64_t visit_due(struct carrier *c, uint64_t now_ns)
         return now_ns;
     }
 
-    /* The thread may spend a long time visiting workers that message each other. It polls its home's loop
-     * every BRIEF_NS, so that the home's events are not delayed. */
+    /* The thread may spend a long time visiting workers that message each other. The thread therefore polls
+     * its home's loop every BRIEF_NS, so that the home's events are not delayed. */
     if (now_ns + LOOP_EVERY_NS - BRIEF_NS >= c->home->next_loop_ns)
         c->home->next_loop_ns = 0;
 
@@ -396,8 +416,9 @@ uint64_t visit_due(struct carrier *c, uint64_t now_ns)
 
 /* --- the sleeper --- */
 
-/* Returns how long the sleeper may wait, or TIME_FOREVER. libuv rounds that up to whole milliseconds, so that timers
- * share wakeups. After a nudge, the rounding would delay a timer that a visit has started by a millisecond. */
+/* Returns how long the sleeper may wait, or TIME_FOREVER. Normally that is libuv's timeout, which is rounded
+ * up to whole milliseconds so that timers share wakeups. After a nudge, the exact time is used instead,
+ * because the rounding would delay a timer that a visit has started. The delay would be a millisecond. */
 static uint64_t sleep_limit_ns(const struct worker *w)
 {
     int timeout_ms = uv_backend_timeout(&w->loop);
@@ -455,12 +476,13 @@ bool visit_lend(struct worker *w)
 
     bool was_nudged;
     if (watcher) {
-        /* seq_cst: pairs with visit_is_watcher. If worker_wake finds the watcher awake, the watcher reads
-         * the field before it next sleeps. */
+        /* seq_cst: pairs with visit_is_watcher. If the watcher is already awake, so that worker_wake does
+         * nothing, the watcher still reads `l->watcher` before it next sleeps. */
         atomic_store_explicit(&l->watcher, watcher, memory_order_seq_cst);
         worker_wake(watcher);
         was_nudged = await_nudge(w, -1, TIME_FOREVER); /* the watcher's visits also fire the timers */
-        /* relaxed: a watcher that misses this only fails to enter. */
+        /* relaxed: if the watcher still reads the old value, the only effect is that its try_to_enter
+         * fails. */
         atomic_store_explicit(&l->watcher, nullptr, memory_order_relaxed);
     } else {
         was_nudged = await_nudge(w, loop_fd, limit_ns);
@@ -473,7 +495,8 @@ bool visit_lend(struct worker *w)
         return true;
     }
 
-    /* The visitor renames itself after its turn, which may never end. acquire: pairs with sched_turn_begin. */
+    /* The visitor would rename its thread only after its turn, and that turn may never end, so the thread is
+     * renamed here. acquire: pairs with sched_turn_begin. */
     if (atomic_load_explicit(&w->turn, memory_order_acquire) != 0)
         carrier_rename(w);
     carrier_settle(c);
@@ -502,13 +525,14 @@ bool visit_watch(struct worker *w)
         return true;
 
     if (!try_to_enter(c, system, HELD_BRIEFLY)) {
-        /* The event may remain pending, and would end each poll at once. The watch therefore ends, and the
-         * sleeper handles the event after its nudge. relaxed: as above. */
+        /* The system thread's event may remain pending, and would then make every poll return at once. This
+         * worker therefore stops watching, and the system thread's sleeper handles the event when the nudge
+         * wakes it. relaxed: as for the store that clears `watcher` in visit_lend. */
         atomic_store_explicit(&system->lending.watcher, nullptr, memory_order_relaxed);
         return true;
     }
 
-    /* seq_cst: as in worker_wake. Producers need not wake either worker now. */
+    /* seq_cst: as in worker_wake. Both workers are marked as awake, so that producers do not wake them. */
     atomic_store_explicit(&w->asleep, AWAKE, memory_order_seq_cst);
     atomic_store_explicit(&system->asleep, AWAKE, memory_order_seq_cst);
     system->next_loop_ns = 0;

@@ -37,7 +37,7 @@ struct c_process {
 
 /* --- registering --- */
 
-/* These repeat the limits of store/durable_options.lua. */
+/* These limits must match the limits in store/durable_options.lua. */
 #define MAX_INDEXES      16u
 #define MAX_INDEX_FIELDS 3u
 #define MAX_FIELD_BYTES  255u

@@ -100,8 +100,8 @@ void future_end(dz_future *f, uint64_t request, int err, const dz_reader *value)
     if (request == f->request && !f->deleted)
         store_reply(f, err, value);
 
-    /* The broadcast is made without the lock, because a waiter that woke up would block on the lock at once.
-     * Our count in `open` keeps the future alive meanwhile. */
+    /* The lock is released for the broadcast, because a woken waiter would otherwise block on the lock at
+     * once. Meanwhile the future cannot be freed, because `open` still counts this request. */
     pthread_mutex_unlock(&f->lock);
     pthread_cond_broadcast(&f->changed);
     pthread_mutex_lock(&f->lock);

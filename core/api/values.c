@@ -101,8 +101,8 @@ static __attribute__((noinline)) bool read_any_number(dz_reader *reader, double 
     return true;
 }
 
-/* A program calls this function for each element of a list of numbers, so it decodes the common unsigned
- * integers inline. */
+/* Unsigned integers, which are the common case, are decoded inline, because a program calls this function for
+ * each element of a list of numbers. */
 bool dz_reader_number(dz_reader *reader, double *out)
 {
     struct read r = cursor(reader);

@@ -16,7 +16,7 @@
  * Cells and usages are accessed with relaxed ordering, because no other data depends on them. */
 
 /* Records who last updated one copy of a series' cells, and when. The struct is stored at the end of that
- * copy, and shares its cache line, so an update touches no further line. */
+ * copy, in the same cache line, so an update touches no additional cache line. */
 struct usage {
     _Atomic uint64_t writer; /* the writer of the last update, or 0 */
     _Atomic uint64_t at;     /* the value of metric.created at that update */
@@ -131,7 +131,8 @@ struct metric *metrics_define(struct metrics *all, const struct metric_spec *spe
 
 /* --- finding a series --- */
 
-/* Hashes eight bytes at a time, because this function runs for every request and every update. */
+/* Returns the hash table's list for this key. The key is hashed eight bytes at a time, because this function
+ * runs for every request and every update. */
 static _Atomic(struct series *) *list_of(struct metric *m, const char *key, size_t len)
 {
     uint64_t hash = len;
@@ -157,9 +158,10 @@ static inline struct series *find_series(struct metric *m, const char *key, size
 
 /* --- gates --- */
 
-/* Locks the gate of `thread`. Another thread holds a gate for only a few nanoseconds, unless it is removing
- * series or has been preempted. After YIELDS_MAX tries the loop sleeps, because the caller may be a program's
- * real-time thread, whose sched_yield does not let a preempted ordinary thread run. */
+/* Locks the gate of `thread`. Another thread holds a gate for only a few nanoseconds, unless that thread is
+ * removing series or has been preempted. After YIELDS_MAX tries, the loop sleeps instead of yielding. The
+ * caller may be a real-time thread of the program, and sched_yield on a real-time thread would not let a
+ * preempted ordinary thread run. */
 static void hold_gate(struct metrics *all, uint32_t thread)
 {
     atomic_bool *is_held = &all->gates[thread % METRIC_GATES].is_held;
@@ -197,8 +199,8 @@ static bool has_ended(const struct metric *m, uint64_t writer)
     return writer != WRITER_OTHER && w->has_ended && w->has_ended(w->ctx, writer & ~WRITER_ENDS_VALUE);
 }
 
-/* True if the series is a gauge whose value was valid only while its writer ran, and that writer has exited.
- * A gauge uses only the first copy of its cells. */
+/* True if the series is a gauge whose writer has the flag WRITER_ENDS_VALUE and has exited. Only the first
+ * copy of the cells is checked, because a gauge uses no other copy. */
 static bool has_value_ended(const struct metric *m, const struct series *s)
 {
     uint64_t writer = atomic_load_explicit(&usage_of(s, 0)->writer, memory_order_relaxed);
@@ -212,8 +214,9 @@ struct candidate {
     uint64_t rank; /* the time of the last update, or 0 for a value that has ended */
 };
 
-/* Returns true, and fills *out, if the series has been updated, and the last writer of each copy of its cells
- * has exited. */
+/* Returns true, and fills *out, if the series is abandoned. A series is abandoned if it has been updated at
+ * least once, and every copy of its cells is either unused or was last updated by a writer that has
+ * exited. */
 static bool is_abandoned(const struct metric *m, struct series *s, struct candidate *out)
 {
     uint64_t last_at = 0;
@@ -249,11 +252,12 @@ static void end_series(struct metric *m, struct series *s)
     m->series_count--;
 }
 
-/* Removes abandoned series, up to an eighth of `max_series`, so that the next few new series need no
- * search. */
+/* Removes abandoned series. Up to an eighth of `max_series` are removed at once, so that the next few series
+ * can be added without another search. */
 static void make_room(struct metric *m)
 {
-    /* A metric that clients have flooded with labels must not be searched at every update.
+    /* The search is skipped if no child has exited since the last search left nothing to remove. Otherwise a
+     * metric that clients have flooded with labels would be searched at every update.
      * acquire: pairs with the increment in process_finish. */
     const _Atomic uint64_t *exits = m->all->writers.exits;
     uint64_t now = exits ? atomic_load_explicit(exits, memory_order_acquire) + 1 : 0;
@@ -350,8 +354,7 @@ static inline void apply(const struct metric *m, struct series *s, const struct 
     uint64_t last_writer = atomic_load_explicit(&usage->writer, memory_order_relaxed);
     bool adds_to_own_value = u->change == METRIC_ADD && last_writer == (u->writer | WRITER_ENDS_VALUE);
 
-    /* If a gauge's value has ended with its writer, the next METRIC_ADD starts from 0 instead of that
-     * value. */
+    /* If a gauge's value is invalid because its writer has exited, the next METRIC_ADD starts from 0. */
     if (u->change == METRIC_SET || (u->change == METRIC_ADD && !adds_to_own_value && has_value_ended(m, s)))
         atomic_store_explicit(&s->cells[0], u->number, memory_order_relaxed);
     else
@@ -359,8 +362,8 @@ static inline void apply(const struct metric *m, struct series *s, const struct 
     if (u->change >= METRIC_OBSERVE)
         metrics_add(s, copy, 1 + u->change - METRIC_OBSERVE, 1);
 
-    /* A child that adds to the value that it has set keeps WRITER_ENDS_VALUE, so the value still ends when
-     * the child exits. */
+    /* If a child sets a gauge and then adds to it, the stored writer keeps the flag WRITER_ENDS_VALUE. The
+     * value therefore still becomes invalid when the child exits. */
     if (!adds_to_own_value)
         atomic_store_explicit(&usage->writer, u->writer, memory_order_relaxed);
     atomic_store_explicit(&usage->at, atomic_load_explicit(&m->created, memory_order_relaxed),

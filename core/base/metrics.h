@@ -1,7 +1,9 @@
 /* metrics.h - metrics shared by all threads of a host. A metric has one series for each set of label values.
- * Owns:    all metrics, until metrics_fini, and their series. A series ends only in a metric that is changed with
- *          metrics_update and metrics_remove, which keep no pointer to it. metrics_series is for the other metrics.
- * Threads: any. metrics_update holds a gate of its own thread, and takes the lock only to add a series.
+ * Owns:    all metrics and their series, until metrics_fini. metrics_update and metrics_remove may free a
+ *          series earlier. metrics_series returns a pointer that the caller keeps, so do not use it on a
+ *          metric that those two functions change.
+ * Threads: any. metrics_update holds the calling thread's gate (see struct metrics), and takes the lock only
+ *          to add a series.
  * Fails:   returns NULL when a limit is reached or memory runs out.
  * A series is an array of numbers, called cells. lua/dozor/runtime/metrics.lua defines what the cells
  * mean. */
@@ -18,11 +20,11 @@ struct log;
 #define METRICS_MAX  1000u
 #define METRIC_GATES 64u
 
-/* A *writer* identifies the code that updates a series: a supervised child by its table_key (proc/table.h), and any
- * other code by WRITER_OTHER. */
+/* A *writer* is a number that identifies the code that updates a series. The writer of a supervised child is
+ * the child's table_key (proc/table.h). The writer of any other code is WRITER_OTHER. */
 #define WRITER_OTHER UINT64_C(1)
-/* A flag in the writer of a child that sets a gauge. It means that the value is valid only while the child's
- * process runs. */
+/* This flag is added to the writer when a child sets a gauge. The gauge's value is then valid only while the
+ * child's process runs. */
 #define WRITER_ENDS_VALUE (UINT64_C(1) << 63)
 
 struct series {
@@ -53,23 +55,26 @@ struct metric {
     /* The number of series created so far. It also serves as a logical clock for the last use of each
      * series. */
     _Atomic uint64_t created;
-    /* If the last search for abandoned series left none to remove, this is 1 + the value of `writers.exits`
-     * before that search. The search is not repeated until another child exits. Protected by all->lock. */
+    /* If the last search for abandoned series left none to remove, this field is 1 plus the value that
+     * `writers.exits` had before the search. The search is then not repeated until another child exits.
+     * Protected by all->lock. */
     uint64_t searched_at;
     uint32_t list_count;
     _Atomic(struct series *) lists[]; /* a hash table of the series */
 };
 
-/* Lets the metrics find out which writers have exited. While the struct is zeroed, no writer counts as
- * exited. */
+/* Lets the metrics find out which writers have exited. While this struct is all zeros, every writer is
+ * treated as still running. */
 struct metric_writers {
     bool (*has_ended)(void *ctx, uint64_t child);
     void *ctx;
-    const _Atomic uint64_t *exits; /* grows after `has_ended` has become true for a child */
+    /* A counter that is incremented each time that `has_ended` has become true for a child. */
+    const _Atomic uint64_t *exits;
 };
 
 struct metrics {
-    pthread_mutex_t lock; /* held while the metrics or their series change or are listed, and by timings.c */
+    /* Held to change or list the metrics or their series. timings.c also takes this lock. */
+    pthread_mutex_t lock;
     _Atomic(struct metric *) first;
     uint32_t count; /* protected by `lock` */
     struct metric_writers writers;
@@ -82,7 +87,7 @@ struct metrics {
     } gates[METRIC_GATES];
 };
 
-/* lua/dozor/runtime/metrics.lua repeats these numbers. */
+/* These values must match the constants in lua/dozor/runtime/metrics.lua. */
 enum metric_change {
     METRIC_COUNT, /* adds to a counter */
     METRIC_ADD,   /* adds to a gauge */
@@ -108,14 +113,16 @@ const char *const *metrics_suffixes(const char *type);
  * is named like a sample of the other. */
 struct metric *metrics_define(struct metrics *all, const struct metric_spec *spec);
 
-/* Updates the series with this key, creating it if necessary. If the metric is full, first removes the least
- * recently used series among those whose last writers have exited. If there is still no room, the update is
- * dropped. A metric's first drop is reported to `log`. */
+/* Updates the series with this key, creating the series if necessary. If the metric is full, this function
+ * first makes room. It considers only the series whose last writers have exited, and removes the least
+ * recently used of them. If there is still no room, the update is dropped. The first dropped update of each
+ * metric is reported to `log`. */
 void metrics_update(struct metric *m, const char *key, size_t len, const struct metric_update *update,
                     const struct log *log);
-/* Ends the series with this key, if there is one. */
+/* Removes the series with this key, if it exists. */
 void metrics_remove(struct metric *m, const char *key, size_t len);
-/* Calls `visit` under the lock for each series, except the gauges whose values have ended with their writers. */
+/* Calls `visit` for each series, with the lock held. Skips a gauge whose value is invalid because its writer
+ * has exited (see WRITER_ENDS_VALUE). */
 void metrics_each_series(struct metric *m,
                          void (*visit)(void *ctx, const struct metric *m, const struct series *s), void *ctx);
 

@@ -26,8 +26,9 @@
  * consecutive pages be adjacent. */
 #define SLAB_ROOM (SLAB_PAGE - 16u)
 #define SLAB_MAX  1024u /* maximum block size in bytes */
-/* The empty pages that a pool keeps: at most, and while its owner is idle. Each garbage collection empties pages
- * that the next cycle fills again, and a page that has gone back to the system costs 14 page faults. */
+/* A pool keeps at most SLAB_SPARES empty pages, and at most SLAB_IDLE_SPARES while its owner is idle. Empty
+ * pages are kept because each garbage collection empties pages that the next cycle fills again. Reusing a
+ * page that has been returned to the system costs 14 page faults. */
 #define SLAB_SPARES      128u
 #define SLAB_IDLE_SPARES 16u
 
@@ -54,7 +55,7 @@ struct slab {
 };
 
 void slab_pool_init(struct slab_pool *pool);
-/* Returns the empty pages to the system, except for `kept` of them. */
+/* Returns empty pages to the system until the pool has at most `kept` left. */
 void slab_pool_trim(struct slab_pool *pool, uint32_t kept);
 /* Call after slab_fini on every slab that uses the pool. */
 void slab_pool_fini(struct slab_pool *pool);

@@ -1,7 +1,8 @@
 /* utf8.c - validates a long text 16 bytes at a time, so that non-ASCII text is checked quickly too.
  *
- * Whether a byte is valid depends only on itself and the three bytes before it (RFC 3629, section 4). Four
- * overlapping loads therefore let each lane of a vector judge one byte, without a branch. */
+ * Whether a byte is valid depends only on that byte and the three bytes before it (RFC 3629, section 4). Four
+ * overlapping vector loads put these four bytes into the same lane, so each lane can check one byte without a
+ * branch. */
 #include "base/utf8.h"
 
 #define BLOCK  16u
@@ -32,8 +33,8 @@ static inline bool has_high_bit(block bytes)
     return (both[0] | both[1]) & 0x80 * ONES;
 }
 
-/* Marks the bytes in which all the 1 bits of `prefix` are set. This replaces an unsigned comparison, which
- * SSE2 does not have. */
+/* Marks the bytes in which all the 1 bits of `prefix` are set. A mask is used because SSE2 has no unsigned
+ * comparison. */
 static inline lanes begins_with(block bytes, uint8_t prefix)
 {
     return (bytes & prefix) == prefix;
@@ -50,7 +51,7 @@ static inline lanes out_of_range(block c, block first)
     return is_overlong | is_surrogate | is_too_large;
 }
 
-/* Checks the block at `s`, and also reads the three bytes before it. */
+/* Checks the block at `s`. The three bytes before the block are read too, so they must be accessible. */
 static inline void check_block(struct tally *t, const uint8_t *s)
 {
     block c = load(s), third = load(s - 3);
@@ -59,7 +60,8 @@ static inline void check_block(struct tally *t, const uint8_t *s)
 
     block first = load(s - 1);
     lanes continues = (c & 0xc0) == 0x80, must_continue = begins_with(first, 0xc0);
-    /* Most alphabets have no character of more than two bytes. */
+    /* These checks can usually be skipped, because most alphabets have no character of more than two
+     * bytes. */
     if (has_high_bit((block)(begins_with(c, 0xe0) | begins_with(third, 0xe0)))) {
         must_continue |= begins_with(load(s - 2), 0xe0) | begins_with(third, 0xf0);
         t->faults |= out_of_range(c, first);

@@ -10,7 +10,7 @@
 #define UTF8_LONG_BYTES 32u
 #define UTF8_MARK       "\xef\xbb\xbf" /* the byte order mark, U+FEFF */
 
-/* U+2400, which stands for a zero byte in text that is passed on as a C string. */
+/* The character U+2400, which replaces a zero byte in text that is passed on as a C string. */
 #define UTF8_NUL_SYMBOL "\xe2\x90\x80"
 
 /* Returns the length in bytes of the UTF-8 character at `s`, or 0 if the sequence is invalid. Reads at most
@@ -61,7 +61,7 @@ static inline size_t utf8_printable_len(const uint8_t *s, size_t len)
     return n > 0 && !utf8_is_control(utf8_code_point(s, n)) ? n : 0;
 }
 
-/* The rest of utf8_count, for a text of at least UTF8_LONG_BYTES. */
+/* Implements utf8_count for a text of at least UTF8_LONG_BYTES. */
 size_t utf8_count_long(const uint8_t *s, size_t len);
 
 /* Returns the number of characters, or SIZE_MAX if the text is not valid UTF-8. */

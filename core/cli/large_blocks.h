@@ -13,18 +13,18 @@
  * thread can change the environment. */
 void large_blocks_read_environment(void);
 
-/* Each thread keeps up to one such block at the end of its arena, where malloc_trim cannot free it. The size
- * of these blocks is therefore limited to a 16th of `share_bytes`, which is a worker's share of the node's
- * memory, or 0 if that share is unknown.
+/* Makes malloc keep large freed blocks for reuse. Each thread keeps up to one large block at the end of its
+ * arena, where malloc_trim cannot free the block. The size of a kept block is therefore limited to a 16th of
+ * `share_bytes`. Pass a worker's share of the node's memory, or 0 if that share is unknown.
  *
  * For a fast start, call this function after the host has started. The host's large tables then come from
- * fresh mappings, which calloc need not clear, and whose unused pages take no memory.
+ * fresh mappings. calloc need not clear a fresh mapping, and its unused pages take no memory.
  *
- * glibc's manual marks mallopt as unsafe among threads, because it may initialize malloc, and because malloc reads
- * the settings without a lock. Neither matters here. malloc is initialized before main (sched/worker.c). Each of
- * these two settings is one word, which `free` itself changes without a lock, in any thread, whenever it adjusts
- * the thresholds. They only choose where a block comes from, and when free memory is returned, so a stale value
- * costs nothing but time. */
+ * glibc's manual marks mallopt as not thread-safe for two reasons, and neither matters here. First, mallopt
+ * may initialize malloc, but malloc is already initialized before main (sched/worker.c). Second, malloc reads
+ * the settings without a lock. However, each of the two thresholds that this function sets is one word, and
+ * `free` itself adjusts both without a lock, in any thread. The thresholds decide only where a block comes
+ * from and when free memory is returned, so a stale value costs nothing but time. */
 void large_blocks_keep(uint64_t share_bytes);
 
 #endif

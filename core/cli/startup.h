@@ -12,8 +12,8 @@
  * allows it. If the program is process 1 (the first process of a container), the program forks. The child
  * continues normally, and the parent runs startup_tend. */
 void startup(void);
-/* Raises the open-file limit to what one worker per processor needs, if the system allows it. This reads the
- * CPU quota from several files, so only a command that creates a host calls it. */
+/* Raises the open-file limit far enough to run one worker per processor, if the system allows it. This
+ * function reads the CPU quota from several files, so it is called only by commands that create a host. */
 void startup_allow_workers(void);
 /* Raises the soft limit of open files to `needed`, or to the hard limit if that is lower. */
 void startup_allow_descriptors(rlim_t needed);

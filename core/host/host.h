@@ -100,8 +100,9 @@ struct host {
     uv_async_t interrupt;         /* on the system thread's loop; signalled by host_interrupt */
     _Atomic uint32_t interrupts;
     _Atomic bool interruptible; /* `interrupt` may be signalled */
-    /* See host_set_inside. The value is a scheduler thread's struct carrier, or the host for any other thread that is
-     * inside. A driven host has no key. */
+    /* Marks the threads that are inside the host; see host_set_inside. On a scheduler thread, the key's value
+     * is the thread's struct carrier. On any other thread that is inside, the value is the host. A driven
+     * host does not create this key. */
     pthread_key_t inside;
     /* Called once, on a host thread, when everything except the threads has stopped. Set this callback before
      * starting the host. */

@@ -26,9 +26,10 @@
  * a time may use a dz_reader or dz_builder. A dz_context is valid only in the callback that received it, and
  * only on that callback's thread.
  *
- * Workers and OS threads. A worker keeps one OS thread from the moment that it first runs a C behaviour or
- * selector, or loads a C module, a registered function or the FFI. Such code may therefore use thread-local state.
- * Other workers may change threads between turns, and so may the dz_done, dz_down and log callbacks.
+ * Workers and OS threads. A worker is pinned to its OS thread once it runs a C behaviour or a C selector.
+ * Loading a C module, a registered function or the FFI also pins the worker. All of this code may therefore
+ * use thread-local state. A worker that is not pinned may change threads between turns. The dz_done, dz_down
+ * and log callbacks may also run on a different thread each time.
  *
  * Callbacks. Callbacks run on the host's threads. The dz_done and dz_down callbacks of a host run one at a
  * time. The dz_event callbacks of a subscription also run one at a time. Other callbacks may run in parallel.
@@ -41,9 +42,9 @@
  * nil, booleans, numbers, byte strings, process ids, and arrays and maps of these.
  *
  * Structs. A struct that begins with `size` may get more fields in later releases. Set `size` to the struct's
- * sizeof, and zero the fields that you do not need (but see dz_host_options_init). A newer library gives the
- * fields that your program lacks their defaults. An older library accepts the fields that it lacks if they
- * are zero, and otherwise fails with bad_argument.
+ * sizeof, and zero the fields that you do not need (but see dz_host_options_init). If the library is newer
+ * than your program, the library uses defaults for the missing fields. If the library is older, the fields
+ * that it does not know must be zero, or the call fails with bad_argument.
  *
  * Times. All times are in milliseconds. DZ_FOREVER means no limit. */
 #ifndef DOZOR_H
@@ -186,8 +187,8 @@ typedef struct dz_host_options {
      * the reason "runaway". The maximum is one day, and 0 means no limit. With the default,
      * DZ_MAX_TURN_DEFAULT, the limit is 10000, and a turn on a shared worker may use 3000 ms of CPU time. */
     uint64_t max_turn_ms;
-    /* The soft limit on each worker's Lua memory, at most 1048576. With the default, 0, the limit follows the
-     * free memory of the container or machine. */
+    /* The soft limit on each worker's Lua memory, at most 1048576. The default is 0, which makes the limit
+     * follow the free memory of the container or machine. */
     uint64_t worker_memory_mb;
     /* Experimental: a minor release may ignore this field. How long an idle thread spins before sleeping, at
      * most 1 s. Default 20 */
@@ -781,7 +782,7 @@ typedef int (*dz_selector)(void *ctx, const dz_reader *nodes, const char *child_
 DZ_API int dz_host_register_selector(dz_host *host, const char *name, dz_selector selector, void *ctx);
 
 /* Experimental: a minor release may change or remove this type.
- * Like dz_selector, but also receives the `weight` in the child's spec, or 0. */
+ * Like dz_selector, but also receives the `weight` from the child's spec, or 0 if the spec has no weight. */
 typedef int (*dz_weighted_selector)(void *ctx, const dz_reader *nodes, const char *child_id, uint64_t weight,
                                     char *out, size_t size);
 
@@ -814,15 +815,16 @@ typedef struct dz_metric_options {
     uint32_t max_series;
 } dz_metric_options;
 
-/* Defines a metric, or finds the one with this name. The host need not have started. `*out` is valid until
- * the host is freed. The name consists of letters, digits and _, and must not begin with "dozor_". /metrics
- * appends _total to a counter's name. Errors, whose causes are logged: bad_argument, exists (the name has
- * another type, other labels or other buckets, or is used by another metric's samples), too_large (the host
- * has 1000 metrics), out_of_memory.
+/* Defines a metric, or finds the existing metric with this name. The host need not have started. `*out` is
+ * valid until the host is freed. The name consists of letters, digits and _, and must not begin with
+ * "dozor_". /metrics appends _total to a counter's name. Errors, whose causes are logged: bad_argument,
+ * exists (the name has another type, other labels or other buckets, or is used by another metric's samples),
+ * too_large (the host has 1000 metrics), out_of_memory.
  *
- * A labelled gauge that a supervised child has set is not exported once that process has ended, unless the
- * child is temporary or has set it in `terminate`. Any other series remains after the children that updated
- * it have exited, until the metric is full and needs room for a new series. */
+ * If a supervised child sets a labelled gauge, that series is exported only until the child's process ends.
+ * This rule does not apply if the child is temporary, or if it sets the gauge in `terminate`. Any other
+ * series outlives the children that updated it, and remains until the metric is full and needs room for a new
+ * series. */
 DZ_API int dz_host_define_metric(dz_host *host, const char *name, const dz_metric_options *options,
                                  dz_metric **out);
 
@@ -1004,10 +1006,10 @@ DZ_API int dz_context_reply(dz_context *context, dz_from from, const dz_builder 
  * `message`). */
 DZ_API int dz_context_reply_error(dz_context *context, dz_from from, const char *code, const char *message,
                                   const dz_builder *fields);
-/* Sends a message to this process's `info` after delay_ms. The timer ends with the process, and keeps an
- * idle durable process awake. Use an alarm if the timer must outlive the process. If `timer` is not NULL,
- * `*timer` is set to a nonzero id for dz_context_cancel_timer. The id is below 2^53, and cancels nothing in
- * a later process, so it is safe to save. */
+/* Sends a message to this process's `info` after delay_ms. The timer ends with the process, and keeps an idle
+ * durable process awake. Use an alarm if the timer must outlive the process. If `timer` is not NULL, `*timer`
+ * is set to a nonzero id for dz_context_cancel_timer. The id is safe to save, because it is below 2^53 and
+ * matches no timer of a later process. */
 DZ_API int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const dz_builder *message,
                                   uint64_t *timer);
 /* Returns true if the timer was cancelled, and false if it has already fired. The message of a timer that has

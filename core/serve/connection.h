@@ -45,10 +45,12 @@ void connection_name_route(struct thread *t, struct pid pid, uint64_t ref, const
 /* Lets the request with this ref open a WebSocket from any origin. Does nothing unless `pid` is a connection
  * on this thread. */
 void connection_allow_origin(struct thread *t, struct pid pid, uint64_t ref);
-/* Takes ownership of the file `fd`. If the reply to the call `ref` is a REPLY_FILE, its body is the file from
- * the offset `at` on. Any other reply to that call closes the file. Returns false, and leaves `fd` to the
- * caller, unless `pid` is a connection with a socket on this thread. A connection holds one file at a time,
- * so that pipelined requests cannot use up the descriptors. */
+/* Attaches the file `fd` to the call `ref`, and takes ownership of `fd`. If the reply to that call is a
+ * REPLY_FILE, the body is read from the file, starting at the offset `at`. Any other reply closes the file.
+ *
+ * Returns false, and the caller keeps `fd`, if `pid` is not a connection with a socket on this thread, or if
+ * the call has been answered. Also returns false if the connection already holds a file, so that pipelined
+ * requests cannot use up the descriptors. */
 bool connection_attach_file(struct thread *t, struct pid pid, uint64_t ref, int fd, uint64_t at);
 /* Formats an address, such as "10.0.0.7:40112" or "[::1]:40112". */
 void connection_format_address(const struct sockaddr_storage *address, char out[PEER_TEXT]);

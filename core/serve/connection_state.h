@@ -57,7 +57,7 @@ struct unanswered {
     struct buf older; /* a size_t for each of the others, oldest first; only pipelining allocates it */
 };
 
-/* The body of a reply that has not been written yet; see connection_attach_file. */
+/* A file that will be sent as the body of a reply; see connection_attach_file. */
 struct attached_file {
     int fd; /* -1 if there is none */
     uint64_t at;
@@ -98,8 +98,8 @@ struct connection {
     bool reading;
     bool is_paused;        /* see must_pause */
     bool saves_memory;     /* serve_must_save_memory was true when input was last parsed */
-    bool was_read_from;    /* its socket has been read at least once */
-    bool is_receiving;     /* its client is in the middle of a long message or pipeline */
+    bool was_read_from;    /* the socket has been read at least once */
+    bool is_receiving;     /* the client is in the middle of a long message or pipeline */
     bool was_refused;      /* see refuse_input (input.c) */
     bool has_small_socket; /* see limit_socket (output.c) */
     bool handler_has_started;

@@ -227,8 +227,9 @@ static const char *check_fields(struct http *h)
                                      : NULL;
 }
 
-/* llhttp enforces CRLF everywhere else, but skips any CR and LF before the request line. A proxy may interpret a
- * bare one differently, which would allow request smuggling (RFC 9112, sections 2.2 and 11.2). */
+/* True if a bare CR or LF precedes the request line. llhttp enforces CRLF everywhere else, but skips any CR
+ * and LF in that position. A proxy may interpret a bare CR or LF differently, which would allow request
+ * smuggling (RFC 9112, sections 2.2 and 11.2). */
 static bool begins_with_bare_line_end(const struct http *h)
 {
     const uint8_t *at = h->data;
@@ -550,7 +551,8 @@ static void refuse_as_parser(struct http *h, llhttp_errno_t failure, size_t len)
         refuse(h, HTTP_STATUS_BAD_REQUEST, llhttp_get_error_reason(&h->parser));
 }
 
-/* Returns the length of a complete head. Empty lines may precede the request line, so the search begins there. */
+/* Returns the length of a complete head. The search for the empty line that ends the head begins in the
+ * request line, because other empty lines may precede the request line. */
 static size_t measure_head(const struct http *h)
 {
     const uint8_t *end = memmem(h->data + h->target.at, h->parsed - h->target.at, "\r\n\r\n", 4);

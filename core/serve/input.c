@@ -61,7 +61,8 @@ static bool may_call(const struct connection *c)
     return c->phase == PHASE_OPEN && c->call_count - c->reply_count < c->options->max_pending;
 }
 
-/* A server that is short of memory handles one request of each connection at a time. */
+/* True if the next request must wait. A server that is short of memory handles only one request at a time on
+ * each connection. */
 static bool holds_back(const struct connection *c)
 {
     return c->saves_memory && has_pending_calls(c);
@@ -143,7 +144,8 @@ void input_parse_buffered(struct connection *c)
     }
 }
 
-/* Sets a flag of a connection, and keeps the server's count of those flags up to date. */
+/* Sets a connection's flag to `value`, and updates `count`, the number of the server's connections that have
+ * this flag set. */
 static void set_counted(bool *flag, _Atomic uint32_t *count, bool value)
 {
     if (value == *flag)
@@ -154,7 +156,7 @@ static void set_counted(bool *flag, _Atomic uint32_t *count, bool value)
     atomic_fetch_add_explicit(count, value ? 1 : UINT32_MAX, memory_order_relaxed);
 }
 
-/* Returns the number of bytes that wait in the kernel. */
+/* Returns the number of unread bytes in the socket's receive buffer. */
 static size_t count_arrived(const struct connection *c)
 {
     int fd, count;
@@ -200,7 +202,7 @@ void input_count(struct connection *c)
     uint64_t all = set_share(c, bytes + unanswered);
 
     /* Input that is left in the socket also counts towards the container's memory. A refused client keeps
-     * sending, and so counts as receiving until its connection is closed. */
+     * sending, so its `is_receiving` stays unchanged until the connection is closed. */
     size_t waiting = bytes + (bytes > 0 && holds_back(c) ? count_arrived(c) : 0);
     if (!c->was_refused)
         set_counted(&c->is_receiving, &c->options->receivers, waiting > SHORT_READ_BYTES);
@@ -311,9 +313,8 @@ static bool waits_for_handshake(const struct connection *c)
     return c->tls && tls_socket_is_waiting(c->tls);
 }
 
-/* True if the next read goes straight into the input buffer, which is the case for the rest of a long
- * message. A short message must not reserve room for a whole read, because no limit counts unused
- * capacity. */
+/* True if the next read goes straight into the input buffer. Only the rest of a long message is read that
+ * way. Reserving room for a whole read after a short message would waste memory that no limit counts. */
 static bool reads_in_place(const struct connection *c)
 {
     return !c->tls && c->phase == PHASE_OPEN && c->in.len >= READ_BYTES;
@@ -327,7 +328,7 @@ static void get_buffer(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
     (void)suggested;
 
     size_t len = READ_BYTES;
-    if (reads_in_place(c)) { /* no limit counts unused capacity, so only a full buffer grows */
+    if (reads_in_place(c)) { /* the limits ignore unused capacity, so grow the buffer only when it is full */
         out->base = buf_reserve(&c->in, 1) ? NULL : (char *)c->in.data + c->in.len;
         len = c->in.cap - c->in.len < len ? c->in.cap - c->in.len : len;
     } else {

@@ -142,8 +142,9 @@ void serve_options_unref(struct serve_options *o)
     mem_free(o);
 }
 
-/* Returns the size of the server's buffers. This includes the kernel's socket buffers, which can hold whole
- * responses of a few MB for a client that does not read. relaxed: the sums publish no other data. */
+/* Returns the size of the server's buffers. The result includes the kernel's socket buffers, which can hold
+ * whole responses of a few MB for a client that does not read.
+ * relaxed: the sums publish no other data. */
 static uint64_t buffered_bytes(const struct serve_options *o, struct headroom *node)
 {
     return atomic_load_explicit(&node->socket_bytes, memory_order_relaxed) +
@@ -166,8 +167,8 @@ static uint64_t connection_count(const struct serve_options *o)
     return atomic_load_explicit(&o->refs, memory_order_relaxed);
 }
 
-/* The only buffers that count here are the unread input of new connections. If all buffers counted, a few
- * stalled clients would lock out all others. The host's internal listeners keep accepting, so that an
+/* This check counts only the unread input of new connections. If it counted all buffers, a few stalled
+ * clients would lock out all other clients. The host's internal listeners keep accepting, so that an
  * overloaded node can still be observed. */
 bool serve_must_not_accept(const struct serve_options *o, struct headroom *node)
 {

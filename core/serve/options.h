@@ -88,13 +88,14 @@ int serve_options_new(struct serve_options **out, const uint8_t *args, size_t le
 struct serve_options *serve_options_ref(struct serve_options *o);
 void serve_options_unref(struct serve_options *o); /* accepts NULL */
 
-/* True while the server must accept no connections, because they could take the node's last memory. */
+/* True while the server must not accept connections, because new connections could exhaust the node's
+ * memory. */
 bool serve_must_not_accept(const struct serve_options *o, struct headroom *node);
-/* True while the server's connections must not read ahead, because they or their buffers could take the
- * node's last memory. */
+/* True while the server's connections must not read ahead, because the connections or their buffers could
+ * exhaust the node's memory. */
 bool serve_must_save_memory(const struct serve_options *o, struct headroom *node);
-/* True if the node cannot spare these bytes of one connection's input or output. A true result is counted as
- * a refusal. */
+/* True if the node cannot spare `bytes` for the input or output of one connection. A true result is counted
+ * as a refusal. */
 bool serve_lacks_memory(const struct serve_options *o, struct headroom *node, uint64_t bytes);
 
 #endif

@@ -37,7 +37,7 @@ static struct str host_name(struct str authority)
     return is_loopback ? LITERAL("localhost") : name;
 }
 
-/* True if the element consists of the prefix and this host name, which may be quoted. */
+/* True if `element` consists of `prefix` followed by the host name `name`. The host may be in quotes. */
 static bool names_host(struct str element, struct str prefix, struct str name)
 {
     if (!remove_prefix(&element, prefix))

@@ -13,12 +13,13 @@ struct origin_headers {
     struct str origin;
     struct str host;
     struct str forwarded_host; /* X-Forwarded-Host, which a page cannot set; a list after several proxies */
-    struct str forwarded;      /* Forwarded (RFC 7239); its `host` parameters are like X-Forwarded-Host */
+    struct str forwarded;      /* Forwarded (RFC 7239), whose `host` is used like X-Forwarded-Host */
 };
 
-/* True if the origin is "null", or an http or https origin whose host name is in none of the other headers.
- * Ports, case and a final dot are ignored, and localhost, 127.0.0.1 and [::1] are one name. Any other scheme
- * belongs to an installed app, so the result is false, as it is without an origin. */
+/* True if the origin is "null", or if it is an http or https origin whose host name appears in none of the
+ * other headers. The comparison ignores ports, case and a final dot, and treats localhost, 127.0.0.1 and
+ * [::1] as the same name. An origin with any other scheme belongs to an installed app, and is not foreign.
+ * The result is also false if there is no origin. */
 bool origin_is_foreign(const struct origin_headers *headers);
 
 #endif

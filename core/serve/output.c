@@ -9,8 +9,8 @@
 #include "serve/connection_log.h"
 #include "serve/timeouts.h"
 
-/* The maximum number of bytes of a file that one turn sends. This bounds the time that the worker may wait
- * for the disk. */
+/* The maximum number of bytes that one turn sends from a file. The limit bounds the time that the worker may
+ * wait for the disk. */
 static constexpr size_t FILE_TURN_BYTES = 1u << 20;
 /* The sizes of the pieces in which a file is read into the queue. On a plain socket, sendfile sends most of
  * the file, and a small piece is written only to find out when the socket has room again. */
@@ -27,8 +27,8 @@ static void note_sent(struct connection *c)
         return;
 
     if (c->phase == PHASE_OPEN)
-        c->may_send_more = true; /* the client assumes that the connection is kept alive */
-    timeouts_arm(c);             /* the timer was set for the write's timeout, and GRACE_MS is shorter */
+        c->may_send_more = true; /* the client expects keep-alive, so it may send another request */
+    timeouts_arm(c);             /* the timer is still set to the write timeout, but GRACE_MS is shorter */
 }
 
 static void on_sent(uv_write_t *request, int status)
@@ -67,7 +67,7 @@ static void set_socket_option(struct connection *c, int name, const void *value,
  * exceeded_total counts it. */
 static void limit_socket(struct connection *c, size_t len)
 {
-    /* Refresh the reading of the node's memory, because a worker does that only when its heap grows. */
+    /* Measure the node's memory again, because a worker otherwise measures it only when its heap grows. */
     if (len >= READ_BYTES && headroom_of(c)->is_open)
         (void)headroom_read(headroom_of(c));
 
@@ -75,7 +75,8 @@ static void limit_socket(struct connection *c, size_t len)
         c->has_small_socket = true;
         set_socket_option(c, SO_SNDBUF, &(int){SMALL_SOCKET_BYTES}, sizeof(int));
     } else if (c->has_small_socket && !headroom_was_short(headroom_of(c))) {
-        /* The kernel then adapts the size again. Before Linux 5.14, the buffer stays small. */
+        /* Clearing SO_BUF_LOCK lets the kernel adapt the buffer's size again. Before Linux 5.14, the buffer
+         * stays small. */
         c->has_small_socket = false;
         set_socket_option(c, SO_BUF_LOCK, &(int){0}, sizeof(int));
     }
@@ -89,7 +90,8 @@ static size_t send_now(struct connection *c, const uv_buf_t *buffers, size_t cou
     if (c->tls && c->phase == PHASE_CUT)
         return 0;
 
-    limit_socket(c, count > 0 ? buffers[count - 1].len : 0); /* a long body comes last */
+    /* Only the last buffer's length is passed, because a long body is always in the last buffer. */
+    limit_socket(c, count > 0 ? buffers[count - 1].len : 0);
     ssize_t sent = c->tls ? tls_socket_try_write(c->tls, buffers, count)
                           : uv_try_write((uv_stream_t *)&c->tcp, buffers, (unsigned)count);
     if (sent < 0 && sent != UV_EAGAIN)
@@ -97,7 +99,8 @@ static size_t send_now(struct connection *c, const uv_buf_t *buffers, size_t cou
     return sent > 0 ? (size_t)sent : 0;
 }
 
-/* Returns a new array of the parts that can be written. Closes the connection if there is no memory for it. */
+/* Returns a new array of the parts that can be written. Closes the connection if the array cannot be
+ * allocated. */
 static uv_buf_t *list_waiting(struct connection *c, size_t *count)
 {
     void *buffers = mem_zalloc(c->sendq.waiting_count, sizeof(uv_buf_t));
@@ -122,8 +125,8 @@ static size_t file_bytes(const struct sendq_file *file, size_t most)
     return file->end - file->at < most ? (size_t)(file->end - file->at) : most;
 }
 
-/* A disk may hang, so a file is read outside the core's section, where the watchdog can replace the worker. The
- * thread then never returns from section_enter. */
+/* Leaves the core's section before a file is read. A disk may hang, and the watchdog can replace the worker
+ * only outside the section. If the worker is replaced, the thread never returns from section_enter. */
 static struct section *leave_section(const struct connection *c)
 {
     struct section *section = &worker_of_thread(thread_of(c))->section;
@@ -131,9 +134,9 @@ static struct section *leave_section(const struct connection *c)
     return section;
 }
 
-/* On a plain socket, sends as much of the file as the socket accepts at once. A failure needs no handling
- * here: the caller continues with read_piece, and that read or the following write fails too if the problem
- * persists. */
+/* Sends as much of the file as the socket accepts at once. Does nothing on a TLS socket. A failure needs no
+ * handling here, because the caller continues with read_piece. If the problem persists, that read or the
+ * following write fails too. */
 static void send_file_now(struct connection *c, const struct sendq_file *file)
 {
     int socket;
@@ -155,8 +158,8 @@ static void send_file_now(struct connection *c, const struct sendq_file *file)
 }
 
 /* Reads the next piece of the file into the queue. The piece is written like any other output, so the
- * timeout, the limits and TLS apply, and the end of that write resumes the file. If the file has shrunk, the
- * connection is closed, and the client sees an incomplete response. */
+ * timeout, the limits and TLS apply. When that write ends, the next part of the file is sent. If the file has
+ * shrunk, the connection is closed, and the client sees an incomplete response. */
 static void read_piece(struct connection *c, const struct sendq_file *file)
 {
     struct buf piece = {};
@@ -226,7 +229,8 @@ void output_drop_waiting(struct connection *c)
     sendq_drop_waiting(&c->sendq);
 }
 
-/* Returns why the server cannot keep this connection's queue, or NULL. */
+/* Returns the reason why the server cannot afford this connection's send queue, or NULL if the queue is
+ * within the limits. */
 static const char *exceeded_total(const struct connection *c)
 {
     if (sendq_exceeds_share(&c->sendq))
@@ -375,9 +379,9 @@ void output_check(struct connection *c, int err)
         output_send(c);
     if (has_too_much_output(c)) {
         connection_log_limit(c, TOPIC_UNSENT, "the connection's unsent output exceeds max_unsent_bytes");
-        /* Pipelined responses accumulate after a file, however fast the client reads. In that case the queued
-         * responses are still sent before the connection closes, so that a client that repeats its unanswered
-         * requests makes progress. */
+        /* While a file is being sent, later pipelined responses accumulate, even if the client reads quickly.
+         * If the queue contains a file, the queued responses are therefore sent before the connection closes.
+         * A client that repeats its unanswered requests then makes progress. */
         enter_phase(c, c->sendq.file ? PHASE_CLOSING : PHASE_CUT);
     }
 

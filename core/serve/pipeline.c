@@ -16,7 +16,7 @@
 
 #define KEEPALIVE_S 60u
 #define REPLY_BYTES 512u   /* initial size of the output buffer */
-#define TAKEN_BYTES 16384u /* from this size on, a request's buffer becomes its message, uncopied */
+#define TAKEN_BYTES 16384u /* a buffer of at least this size becomes the message without being copied */
 
 /* --- requests --- */
 

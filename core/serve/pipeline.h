@@ -7,12 +7,12 @@
 
 #include "serve/connection_state.h"
 
-#define NUMBER_SHIFT 8                  /* the ref of a call is its number shifted by this, plus its flags */
-#define VALUE_OFFSET sizeof(struct msg) /* leaves room for the header of a message before a value */
+#define NUMBER_SHIFT 8                  /* a call's ref is (call number << NUMBER_SHIFT) | flags */
+#define VALUE_OFFSET sizeof(struct msg) /* the room that is left for a message header in front of a value */
 
-/* Numbers a request, and sends it to the handler. If `parsed` has an error, that becomes the reply, and
+/* Numbers a request, and sends it to the handler. If `parsed` has an error, the error becomes the reply, and
  * `block` may be NULL. Otherwise the request's value begins at VALUE_OFFSET in `block`. If the block is
- * large, this function takes its memory and uses it as the message. */
+ * large, this function takes ownership of the block's memory, which becomes the message. */
 void pipeline_call(struct connection *c, struct buf *block, const struct parsed *parsed);
 /* Replies may arrive in any order and from any process, but are written in request order. Takes ownership of
  * the message. */

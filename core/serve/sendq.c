@@ -213,7 +213,7 @@ const struct sendq_file *sendq_next_file(const struct sendq *q)
     return q->file && q->waiting.next == &q->file->in_queue ? &q->file->file : NULL;
 }
 
-/* Shortens the file's range, and closes the file if nothing is left. */
+/* Removes `len` bytes from the start of the file's range, and closes the file if the range is then empty. */
 static void advance_file(struct sendq *q, size_t len)
 {
     struct sendq_file *file = &q->file->file;

@@ -1,7 +1,8 @@
 /* sendq.h - the send queue of a connection: the output that its socket has not accepted yet.
- * Owns:    the parts of the queue, their references to chunks, their share of serve_options.unsent, and a file.
+ * Owns:    the parts of the queue, their references to chunks, their share of serve_options.unsent, and the
+ *          descriptor of a queued file.
  * Threads: one at a time; performs no I/O, except for closing the file.
- * Fails:   the functions that add return ERR_NOMEM.
+ * Fails:   the functions that add to the queue may return ERR_NOMEM.
  *
  * A connection builds the output of a turn in one buffer, and offers that buffer to the socket. Usually the
  * socket accepts everything, and the queue stays empty. Otherwise the rest is added to the queue in parts. A
@@ -77,12 +78,12 @@ const struct sendq_file *sendq_next_file(const struct sendq *q);
 /* Removes `len` bytes, which have been sent, from the start of the file's range. Closes the file if the range
  * is then empty. */
 void sendq_consume_file(struct sendq *q, size_t len);
-/* Like sendq_consume_file, for bytes that have been read into `take` but not yet sent. On success, that
- * buffer becomes a part of the queue, just before the file. */
+/* Like sendq_consume_file, for bytes that have been read from the file into the buffer `take` but not yet
+ * sent. On success, the buffer is inserted into the queue just before the file. */
 int sendq_add_piece(struct sendq *q, struct buf *take);
 
-/* Stores the waiting parts that are not blocked in `out`, which must have room for `waiting_count` elements.
- * Returns their number. */
+/* Lists the waiting parts in `out`, except for the blocked parts, and returns the number listed. `out` must
+ * have room for `waiting_count` elements. */
 size_t sendq_list_waiting(const struct sendq *q, struct iovec *out);
 /* Removes the first `len` waiting bytes, which must not be blocked. */
 void sendq_consume(struct sendq *q, size_t len);

@@ -199,7 +199,7 @@ static bool on_data(struct websocket *w, const struct frame_head *h, const uint8
     }
     build_string(value, (const char *)(is_collected ? w->message.data : body), len);
     buf_fini(&w->message);
-    if (value->err) /* the caller reports it */
+    if (value->err) /* the caller reports this error */
         return true;
 
     uint8_t *text = value->buf->data + value->buf->len - len;

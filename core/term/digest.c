@@ -13,7 +13,8 @@ static uint64_t combine(uint64_t first, uint64_t second)
     return hash_mix(hash_mix(first + 1) ^ second);
 }
 
-/* Whether `hosts` contains the "/ID." of a valid pid or ref. */
+/* True if `hosts` lists the host of `text`, which must be a valid pid or ref. `hosts` has each host's id in
+ * the form "/ID.", as it appears in a pid. */
 static bool has_host(const char *hosts, const char *text, size_t len)
 {
     const char *slash = memchr(text, '/', len);
@@ -21,9 +22,9 @@ static bool has_host(const char *hosts, const char *text, size_t len)
     return memmem(hosts, strlen(hosts), slash, (size_t)(dot + 1 - slash)) != NULL;
 }
 
-/* A pid or a ref is encoded as a plain string if its host is unknown, as it is after a restart. Digests are
- * saved, so they must not depend on which hosts are known. The syntax of the text therefore decides its
- * type. */
+/* Returns the type under which a string, a pid or a ref is hashed. A pid or a ref is encoded as a plain
+ * string if its host is unknown, for example after a restart. Digests are saved, so they must not depend on
+ * which hosts are known. The type is therefore derived from the syntax of the text. */
 static enum term_type type_of_text(const struct value *v, const struct digest_options *o)
 {
     const char *text = v->as.str.bytes;

@@ -86,8 +86,8 @@ static char *prepare_string(char *at)
     }
 }
 
-/* Returns false if the text is short, has no escape, and has too few brackets to exceed a limit. A longer
- * text probably has many brackets, so it is always prepared without counting them. */
+/* Returns false if the text is short, has no escape, and has too few brackets to exceed a limit. For a long
+ * text, returns true without counting the brackets, because a long text probably has many. */
 static bool needs_preparing(const struct reader *r, const char *text, size_t len)
 {
     if (len > SHORT_TEXT || memchr(text, '\\', len))
@@ -503,7 +503,7 @@ static int write_sparse(struct buf *out, struct read *r, uint32_t count, uint32_
 struct keys {
     struct read entries;
     uint32_t count;
-    bool may_clash;    /* find_clash has yet to run */
+    bool may_clash;    /* true until find_clash has checked this map */
     bool has_brackets; /* see write_key */
 };
 

@@ -1,4 +1,4 @@
-/* json_plain.h - recognises and copies *plain* text: ASCII that a JSON string contains without an escape.
+/* json_plain.h - recognises and copies *plain* text: ASCII that needs no escaping in a JSON string.
  * Threads: any; everything here is pure. */
 #ifndef TERM_JSON_PLAIN_H
 #define TERM_JSON_PLAIN_H
@@ -20,9 +20,9 @@ static inline uint64_t json_plain_mark_others(const void *s)
     return (w | (w - ' ' * ones) | ((w ^ '"' * ones) - ones) | ((w ^ '\\' * ones) - ones)) & 0x80 * ones;
 }
 
-/* Writes the next value as JSON if it is a plain string of at most 31 bytes, as most keys and values are.
- * Returns false, and neither consumes nor appends anything, for any other value. Whole words are copied, so
- * the result is also false near the end of the term or of the capacity of `out`. */
+/* Writes the next value as JSON if it is a plain string of at most 31 bytes, as most keys and values are. For
+ * any other value, returns false without consuming or appending anything. The function copies whole words, so
+ * it also returns false if the string is near the end of the term, or if `out` is nearly full. */
 static inline bool json_plain_copy_short(struct buf *out, struct read *r)
 {
     const size_t word = sizeof(uint64_t), fixstr_tag = 0xa0, fixstr_max = 31;

@@ -46,15 +46,15 @@ static inline bool read_is_empty_list(const uint8_t *at, const struct value *v)
 }
 
 /* Reads the next value if it is an unsigned integer of 8, 16 or 32 bits, which is the usual form of a counter
- * or an id. This is a fast path for loops. For any other value it returns false and consumes nothing, and the
- * caller must use a general function. */
+ * or an id. This function is a fast path for loops. For any other value, it returns false and consumes
+ * nothing, and the caller must then use a general function. */
 static inline bool read_usual_uint(struct read *r, uint32_t *out)
 {
     const uint8_t *p = r->at;
     size_t left = (size_t)(r->end - p);
 
-    /* Each size is a constant in its own branch. The processor can then predict where the next value of a list
-     * begins, and need not wait for this tag. */
+    /* Each branch advances by a constant size. Branch prediction then tells the processor where the next
+     * value of a list begins, before this value's tag has been loaded. */
     if (left >= 5 && *p == 0xce) {
         *out = (uint32_t)p[1] << 24 | (uint32_t)p[2] << 16 | (uint32_t)p[3] << 8 | p[4];
         r->at += 5;

@@ -151,7 +151,8 @@ static int write_list(struct buf *out, struct read *r, uint32_t count)
     return err ? err : put(out, "]");
 }
 
-/* Writes the next key in quotes. Returns ERR_FORMAT, and changes nothing, if it is reserved or is not text. */
+/* Writes the next key in quotes. Returns ERR_FORMAT, and changes nothing, if the key is reserved or is not
+ * text. */
 static int write_key(struct buf *out, struct read *r)
 {
     /* A short string has a tag of one byte, so at[1] is its first character. */

@@ -484,8 +484,9 @@ static bool is_secret(enum redaction redaction, const char *key, size_t len)
     return redaction == REDACT_PARAMETERS ? secret_is_parameter(key, len) : secret_is_field(key, len);
 }
 
-/* True for the field `raw_query` of an HTTP request. That field is redacted as a whole, because the end of a
- * credential is uncertain in the raw text. The field `query` shows the same parameters, already parsed. */
+/* True for the field `raw_query` of an HTTP request. That field is redacted as a whole, because the raw text
+ * does not show reliably where a credential ends. The field `query` shows the same parameters, already
+ * parsed. */
 static bool is_raw_query(const char *key, size_t len, struct read map)
 {
     struct read query;

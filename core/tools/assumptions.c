@@ -86,7 +86,8 @@ static int field(lua_State *L)
     return 1;
 }
 
-/* padded(string) -> the string, with the bytes that follow it up to a multiple of four */
+/* padded(string) -> the string, extended to a multiple of four bytes with the bytes that follow it in
+ * memory */
 static int padded(lua_State *L)
 {
     const GCstr *s = strV(L->base);
@@ -103,7 +104,8 @@ static int live_bytes(lua_State *L)
     return G(L)->gc.state == GCSpause;
 }
 
-/* is_unmarked(object) -> whether the end of a survey finds the object, and removes its mark */
+/* is_unmarked(object) -> marks the object, and returns true if the end of a survey (weighing_fini) removes
+ * the mark */
 static int is_unmarked(lua_State *L)
 {
     GCobj *o = gcV(L->base);
@@ -113,7 +115,8 @@ static int is_unmarked(lua_State *L)
     return 1;
 }
 
-/* is_stopped() -> true if the collector's threshold has the value that memory.c expects after a stop */
+/* is_stopped() -> true if the collector's threshold has the value that memory.c expects of a stopped
+ * collector */
 static int is_stopped(lua_State *L)
 {
     lua_pushboolean(L, G(L)->gc.threshold == LJ_MAX_MEM);

@@ -52,8 +52,8 @@ lua_State *vm_main(struct vm *vm)
 
 /* --- memory --- */
 
-/* Collects garbage, and returns the empty pages that only a busy state needs.
- * A cycle goes on after it has freed the growth, because its finalisers run last. */
+/* Collects garbage in an idle Lua state, and frees the empty pages that only a busy state needs. A cycle that
+ * has begun runs to its end even after the heap has shrunk again, because the finalisers run last. */
 static uint64_t collect_when_idle(struct vm *vm, uint64_t idle_since_ns)
 {
     bool has_grown =
@@ -89,8 +89,9 @@ static bool is_near_limit(const struct vm *vm)
     return h->used > near || atomic_load_explicit(&vm->thread->lua_live_bytes, memory_order_relaxed) > near;
 }
 
-/* While the heap or its node is near the limit, collects garbage from time to time, one step in each call, to
- * learn how much of the heap is live. Returns the time at which the next call is due. */
+/* Measures how much of the heap is live, by collecting garbage from time to time while the heap or the node
+ * is near its limit. Each call performs one step of the collection. Returns the time at which the next call
+ * is due. */
 static uint64_t measure_live_heap(struct vm *vm)
 {
     struct memory *h = &vm->memory;
@@ -120,8 +121,8 @@ uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
 {
     budget_release_claim(&vm->memory);
     uint64_t due_ns = measure_live_heap(vm);
-    /* While a collection is in progress, the turn's large blocks are about to be freed, so other workers keep
-     * waiting for that memory. */
+    /* While a collection is in progress, the turn's announcement of large blocks stays in place. The blocks
+     * are about to be freed, so other workers should keep waiting for that memory. */
     if (vm->memory.cycles_left == 0)
         budget_end_turn(&vm->memory);
     return due_ns != TIME_FOREVER ? due_ns : collect_when_idle(vm, idle_since_ns);
@@ -451,8 +452,9 @@ static void limit_memory(struct vm *vm)
     if (!w->is_protected && h->soft == SIZE_MAX && w->sched->headroom.is_open)
         budget_follow_node(h, w);
 
-    /* The pack's free blocks count towards the node's memory, although they are not part of any Lua heap.
-     * They are therefore limited to a part of the worker's share. */
+    /* The pack's free blocks count towards the node's memory, although they are not part of any Lua heap. If
+     * the limit follows the node, the free blocks are therefore limited to a quarter of the worker's
+     * share. */
     pack_set_limit(&vm->pack, h->worker ? h->share / 4 : h->soft);
 }
 

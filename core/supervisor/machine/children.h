@@ -78,7 +78,7 @@ void children_move_last(struct sup *s, struct sup_child *c);
 void children_set_phase(struct sup *s, struct sup_child *c, enum child_phase phase);
 void children_set_status(struct sup *s, struct sup_child *c, enum sup_status status);
 /* Records whether a pending child is waiting for a node with enough capacity. The flag is cleared when the
- * child gets any other status. */
+ * child stops being pending. */
 void children_set_lacks_room(struct sup *s, struct sup_child *c, bool lacks_room);
 /* Records the child's new process in the indexes and counters. */
 void children_attach(struct sup *s, struct sup_child *c, const struct sup_started *started);

@@ -96,7 +96,7 @@ static inline uint32_t load32(const char *s)
     return v;
 }
 
-/* Consumes the next value if it is this string, which has 1 to 31 bytes. */
+/* Consumes the next value and returns true if the value equals `string`, which must have 1 to 31 bytes. */
 static inline bool skip_string(struct decoder *d, const GCstr *string)
 {
     uint32_t len = string->len;
@@ -122,8 +122,9 @@ static inline bool skip_key(struct decoder *d, const struct shape *shape, uint32
     return skip_string(d, strV(&tab_nodes(shape->table)[shape->nodes[i]].key));
 }
 
-/* Caches the shape of `t`, which was decoded from the `count` entries at `r`, if all its keys are short strings.
- * Short strings among the values are kept too, because a tag or a status is often the same in the next map. */
+/* Caches the shape of the table `t` if all its keys are short strings. `t` was decoded from the `count`
+ * entries at `r`. Values that are short strings are cached too, because a tag or a status is often the same
+ * in the next map. */
 static void learn_shape(struct decoder *d, struct read r, GCtab *t, uint32_t count, uint32_t place)
 {
     struct shape shape = {.count = (uint8_t)count};
@@ -466,8 +467,8 @@ bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
     return true;
 }
 
-/* Ends the claim (hooks/budget.h) as soon as the value is decoded. The turn may continue for a long time,
- * during which other workers would count both the claim and the decoded value. */
+/* Ends the memory claim (hooks/budget.h) as soon as the value is decoded. Otherwise other workers would count
+ * both the claim and the decoded value for the rest of the turn, which may be long. */
 static inline void end_claim(struct vm *vm)
 {
     if (vm->memory.claimed)

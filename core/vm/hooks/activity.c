@@ -305,8 +305,8 @@ static void build_wait(struct build *b, const struct nodes *nodes, const struct 
     build_kbool(b, "calls_address", is_calling(co) && co->calls_address);
 }
 
-/* A pause is reported in separate fields, because a node with an older version could not describe a new value
- * of `waits_for`. */
+/* A pause is reported in separate fields rather than as a new value of `waits_for`, because a node that runs
+ * an older version could not describe the new value. */
 static void build_pause(struct build *b, struct rt *rt, const struct co *co)
 {
     static const char *const kinds[] = {NULL, "local", "remote", "router"};
@@ -315,7 +315,7 @@ static void build_pause(struct build *b, struct rt *rt, const struct co *co)
     if (pause->kind == PAUSE_LOCAL)
         receiver = busy_examine(rt, pause->to, pause->name_id).receiver;
 
-    /* The placeholder of a name on another node has no generation. */
+    /* A name on another node is represented by a placeholder pid, whose generation is 0. */
     bool is_remote_name = pause->kind == PAUSE_REMOTE && receiver.gen == 0;
     build_kstring(b, "pause", kinds[pause->kind]);
     build_kpid(b, "receiver", &rt->nodes, pause->kind == PAUSE_NONE || is_remote_name ? PID_NONE : receiver);

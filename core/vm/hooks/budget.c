@@ -21,7 +21,8 @@ void budget_plan_survey(struct memory *h, size_t surveyed)
     h->survey_bytes = larger(surveyed + growth, budget_below_limit(h, SHORT_PART));
 }
 
-/* The margin is for the handler's own work, and for the errors of the estimate. */
+/* The limit leaves a margin for the handler's own allocations, and for errors in the estimate of the decoded
+ * size. */
 size_t budget_message_limit(const struct memory *h)
 {
     return minus(h->soft, larger(budget_busy_bytes(h), h->scale / RESERVE_PART));
@@ -42,7 +43,7 @@ static void set_claim(struct memory *h, size_t bytes)
 
 struct announced {
     size_t claimed;
-    size_t expected; /* the bytes expected by the turns whose tickets are earlier than ours */
+    size_t expected; /* the bytes that turns with earlier tickets than ours expect to allocate */
 };
 
 /* Sums up the announcements of the other workers. The expected bytes of each turn are capped at `most`. A
@@ -55,7 +56,7 @@ static struct announced announced_by_others(const struct memory *h, size_t most)
     uint64_t now_ns = env_now_ns(s->rt->env);
     /* acquire: pairs with the release in add (sched.c). */
     uint32_t count = atomic_load_explicit(&s->count, memory_order_acquire);
-    /* relaxed: this worker has stored the value. */
+    /* relaxed: this worker stored the value itself. */
     uint64_t ticket = atomic_load_explicit(&own->ticket, memory_order_relaxed);
 
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
@@ -77,7 +78,7 @@ void budget_claim(struct memory *h, size_t bytes)
     if (!h->worker)
         return;
 
-    bytes += bytes / 2; /* for the buffers and the growing tables that decoding needs besides */
+    bytes += bytes / 2; /* decoding also needs memory for buffers and for growing its tables */
     set_claim(h, bytes);
     h->claim_end = h->used + bytes;
     budget_update(h);
@@ -92,8 +93,9 @@ void budget_release_claim(struct memory *h)
 
 static bool has_room(const struct memory *h, size_t bytes)
 {
-    /* The estimate of each earlier turn is capped at our own size. Otherwise the estimate for one much larger
-     * turn would delay us, even if the node had room for every waiting turn to allocate a block like ours. */
+    /* The estimate of each earlier turn is capped at `bytes`, this turn's own estimate. Otherwise one much
+     * larger estimate would delay this turn, even if the node had room for every waiting turn to allocate
+     * `bytes`. */
     struct announced others = announced_by_others(h, bytes);
     if (others.expected == 0) /* waiting would free nothing */
         return true;
@@ -139,7 +141,7 @@ bool budget_is_needed_back(const struct memory *h)
     if (!h->has_large_block)
         return false;
 
-    /* relaxed: this worker has stored the value. */
+    /* relaxed: this worker stored the value itself. */
     bool is_worth_a_cycle =
         atomic_load_explicit(&h->worker->announcement.expected_bytes, memory_order_relaxed) > h->used / 2;
     return is_worth_a_cycle && h->node_bytes + h->used > h->scale - h->scale / CROWDED_PART;
@@ -155,9 +157,10 @@ void budget_end_turn(struct memory *h)
 
 /* --- following the node --- */
 
-/* Memory that this state has freed may stay resident, and is then reused at no cost. On a well-filled node,
- * the limit therefore falls only by as much as the node's usage has grown since the last reading. That
- * exception does not apply while the usage is growing into the node's reserve. */
+/* Returns the soft limit for a new reading of the node's memory usage. Memory that this Lua state has freed
+ * may stay resident, and can then be reused without raising that usage. On a well-filled node, the limit
+ * therefore falls by no more than the usage has grown since the last reading. While the usage is growing into
+ * the node's reserve, however, the limit depends on the new reading alone. */
 static size_t soft_limit(const struct memory *h, size_t node_bytes)
 {
     size_t growth = minus(node_bytes, h->node_bytes);

@@ -1,10 +1,10 @@
-/* budget.h - where a Lua state's memory limit comes from, and the sizes at which memory.h takes its steps.
- * Owns:    the limits in struct memory, and the worker's claim.
+/* budget.h - computes a Lua state's memory limit, and the thresholds at which memory.h acts.
+ * Owns:    the limits in struct memory, and the worker's claim (see budget_claim).
  * Threads: the owning worker only.
  *
  * With worker_memory_mb, the soft limit is constant. Otherwise the limit *follows the node*
- * (sched/headroom.h): it is the size that the heap would have if it took all the node's free memory except
- * the reserve. The thresholds below the soft limit then apply to the node as a whole.
+ * (sched/headroom.h): the limit is the size that the heap would have if it took all the node's free memory
+ * except the reserve. The thresholds below the soft limit then apply to the node as a whole.
  * sched/memory_thresholds.h gives the reason for each threshold. */
 #ifndef VM_HOOKS_BUDGET_H
 #define VM_HOOKS_BUDGET_H
@@ -12,23 +12,26 @@
 #include <stddef.h>
 #include "vm/state/state.h"
 
-/* Makes the limit follow the node of this worker, whose headroom must be open. */
+/* Makes the limit follow the node's memory. The headroom of the worker's scheduler must be open. */
 void budget_follow_node(struct memory *h, struct worker *w);
 /* Recomputes the limits from the node's current memory usage. Does nothing unless the limits follow the
  * node. */
 void budget_update(struct memory *h);
-/* Like budget_update, but after a collection of a heap of `before` bytes. First returns free memory to the system. */
+/* Like budget_update, but first returns free memory to the system. Call it after a collection. `before` is
+ * the size of the heap before that collection. */
 void budget_update_after_collection(struct memory *h, size_t before);
-/* True if the node is short of memory, and this state has run since its last idle collection began. An idle state must
- * then collect, because its turns may have ended long after it last grew. The limits must follow the node. */
+/* True if the node is short of memory, and this Lua state has run a turn since its last idle collection
+ * began. An idle state must then collect, because its turns may have left garbage long after the heap last
+ * grew. Call this function only if the limits follow the node. */
 bool budget_may_hold_garbage(const struct memory *h);
 /* If the node is short of memory, wakes the sleeping workers, so that they check budget_may_hold_garbage. */
 void budget_wake_others(const struct memory *h);
 
-/* Decoding cannot be interrupted, so a state announces the size of a large value first, and the other states
- * count it as used. The claim shrinks as the heap grows, and ends with the decoding. Also updates the limits. */
+/* Announces that this Lua state is about to decode a value of `bytes` bytes, and updates the limits. Decoding
+ * cannot be interrupted, so the other states count this *claim* as used memory in advance. The claim shrinks
+ * as the heap grows, and ends when the value has been decoded. */
 void budget_claim(struct memory *h, size_t bytes);
-/* Ends the claim. Call it outside of any decoding. */
+/* Ends the claim. Do not call this function while a value is being decoded. */
 void budget_release_claim(struct memory *h);
 
 /* Call before the heap grows by `growth` bytes at once. No hook runs before such a block is filled, and many
@@ -36,35 +39,39 @@ void budget_release_claim(struct memory *h);
  * the node has room both for this block and for the blocks of earlier turns. The wait lasts at most
  * LARGE_TURN_MS for each earlier turn. */
 void budget_await_room(struct memory *h, size_t growth);
-/* True if the garbage of the last turn's large blocks must be collected at once, because other workers may be
- * waiting for that memory. */
+/* True if the large blocks that the last turn left as garbage must be collected at once, because other
+ * workers may be waiting for that memory. */
 bool budget_is_needed_back(const struct memory *h);
-/* Ends the claim and this turn's announcement of large blocks, so that other turns stop waiting for it. */
+/* Ends the claim, and withdraws this turn's announcement of large blocks, so that other turns stop waiting
+ * for this turn. */
 void budget_end_turn(struct memory *h);
 
-/* Returns the size of the heap at which 1/`part` of the scale is free. The result is at least memory.small,
+/* Returns the heap size at which 1/`part` of memory.scale is still free. The result is at least memory.small,
  * so a small heap never counts as near its limit, even if other workers have filled the node. */
 size_t budget_below_limit(const struct memory *h, size_t part);
-/* Sets `survey_bytes`, given that a survey has left `surveyed` bytes. */
+/* Sets `survey_bytes`, the heap size at which the next survey is due. `surveyed` is the heap size after the
+ * last survey. */
 void budget_plan_survey(struct memory *h, size_t surveyed);
 /* Returns the maximum size that the heap may reach by decoding a large message. */
 size_t budget_message_limit(const struct memory *h);
 
-/* A worker is full only if its running turns hold more than this, because refusing work frees nothing else. */
+/* Returns the number of bytes that a worker's running turns must exceed before the worker counts as full.
+ * Refusing work can free only the memory that running turns hold. */
 static inline size_t budget_busy_bytes(const struct memory *h)
 {
     return h->small / 2;
 }
 
-/* A full worker delays the durable work of the behaviours whose running turns hold more than this. */
+/* Returns a threshold for one behaviour. If the behaviour's running turns hold more bytes than this, a full
+ * worker delays the behaviour's durable work. */
 static inline size_t budget_behavior_bytes(const struct memory *h)
 {
     return h->small / 8;
 }
 
-/* A value of up to this size is always decoded, even if the heap then exceeds its limit. A process that
- * accumulates such values is ended by that limit. If the limit follows the node, the size is halved, because
- * all workers may decode such a value at the same time. */
+/* Returns the size up to which a value is always decoded, even if the heap then exceeds its limit. A process
+ * that accumulates many of these values is still ended for exceeding the limit. If the limit follows the
+ * node, the size is halved, because all workers may decode a value of this size at the same time. */
 static inline size_t budget_modest_bytes(const struct memory *h)
 {
     return h->worker ? h->small / 2 : h->small;

@@ -33,7 +33,8 @@ struct worker;
  * before any part of the vm is freed. */
 void interrupt_open(struct vm *vm);
 void interrupt_close(struct vm *vm);
-/* Lets the calling thread receive the signal. The system thread needs that too, because it visits workers. */
+/* Lets the calling thread receive the signal. The system thread must receive the signal too, because it runs
+ * a worker's code during a visit (sched/visit.h). */
 void interrupt_open_thread(struct worker *w, struct vm_shared *shared);
 /* Sends the signal to the thread that is running the vm. */
 void interrupt_signal(struct vm *vm);
@@ -61,8 +62,9 @@ int gate_pcall(struct vm *vm, lua_State *L, int nargs, int nresults, int handler
 /* True if the worker has been abandoned: its thread runs no more core code. */
 bool vm_is_lost(const struct vm *vm);
 
-/* Call these around a process's C code. On a lost worker's thread, interrupt_c_end does not return. The
- * process may have exited by then, but the process's memory remains valid. A profile shows the code as `name`. */
+/* Call these functions before and after a process's C code. On a lost worker's thread, interrupt_c_end does
+ * not return. The process may have exited by then, but the process's memory remains valid. `name` is the
+ * label under which the C code appears in a profile. */
 void interrupt_c_begin(struct vm *vm, const struct proc *p);
 void interrupt_c_end(struct vm *vm, const char *name);
 /* Returns the process whose C code the thread is running, or NULL. */

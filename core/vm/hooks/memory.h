@@ -3,10 +3,12 @@
  * Threads: the owning worker only.
  * Fails:   the allocator returns NULL only when the system is out of memory. It never returns NULL because of
  *          a limit, since a failed allocation may crash compiled code.
- * Above the soft limit, the next interpreted instruction triggers a garbage collection and then memory_relieve
- * makes room. That limit is worker_memory_mb, or follows the node's memory (budget.h). With worker_memory_mb, the
- * worker is abandoned (sched/watchdog_driver.h) if what no exit can free passes the hard limit, or if code that
- * does not reach the hook uses up the slack twice. */
+ * Above the soft limit, the next interpreted instruction triggers a garbage collection, and then
+ * memory_relieve makes room. The soft limit is worker_memory_mb, or follows the node's memory (budget.h).
+ *
+ * With worker_memory_mb, the worker is abandoned (sched/watchdog_driver.h) in two cases:
+ * - The heap would exceed the hard limit even after ending every process that can be ended.
+ * - Code uses up the slack (the gap between the two limits) twice without reaching the hook. */
 #ifndef VM_HOOKS_MEMORY_H
 #define VM_HOOKS_MEMORY_H
 
@@ -25,14 +27,15 @@
 
 /* Initialises `h` without limits. `arm` must make the state's thread call memory_relieve soon. */
 void memory_init(struct memory *h, void (*arm)(struct vm *vm));
-/* Sets a constant soft limit. 0 changes nothing. */
+/* Sets a constant soft limit. Does nothing if `soft_mb` is 0. */
 void memory_set_limit(struct memory *h, uint64_t soft_mb);
-/* Sets the worker's share of the node's memory; 0 means that it is unknown. The share bounds the garbage and the
- * empty pages that a busy state keeps. Call it after memory_set_limit. */
+/* Sets the worker's share of the node's memory. Pass 0 if the share is unknown. The share limits how much
+ * garbage and how many empty pages a busy Lua state keeps. Call this function after memory_set_limit. */
 void memory_set_share(struct vm *vm, uint64_t bytes);
 /* Lua's allocator; ctx is the vm. */
 void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size);
-/* Makes the next collection begin at LuaJIT's own pace. Call it for each new object that holds a resource. */
+/* Cancels any postponement, so that the next collection begins at LuaJIT's usual threshold. Call this
+ * function for each new object that holds a resource. */
 void memory_cancel_postponement(struct vm *vm);
 /* Called from the Lua hook while a process is running. Collects garbage. Near the limit, it then puts idle
  * children to sleep. Above the limit, it ends the largest processes of one behaviour. */
@@ -71,13 +74,14 @@ static inline int memory_admit_message(lua_State *L, struct vm *vm, const struct
     return memory_admit_large(L, vm, m->data, m->len);
 }
 
-/* Updates thread.lua_live_bytes and the limits. Call it at the end of a cycle that has collected a heap of `before`
- * bytes. */
+/* Updates thread.lua_live_bytes and the limits. Call this function at the end of a collection cycle. `before`
+ * is the size of the heap before that cycle. */
 void memory_note_collection(struct vm *vm, size_t before);
 
-/* Chooses a behaviour whose processes keep more than memory.small: one that serves connections, or else the
- * largest. Sorts `all`, and returns the first of those processes, which follow by size; or NULL. Sets `total` to
- * their bytes. Plain processes count as one behaviour. */
+/* Chooses one of the behaviours whose processes together keep more than memory.small. A behaviour that serves
+ * connections is preferred, and otherwise the largest is chosen. All plain processes count as one behaviour.
+ * Sorts `all` by behaviour and then by descending size. Returns the chosen behaviour's first entry, or NULL
+ * if no behaviour qualifies. Sets `total` to the bytes that the chosen behaviour's processes keep. */
 const struct memory_user *memory_choose_group(const struct memory *h, struct memory_user *all, size_t count,
                                               size_t *total);
 

@@ -131,8 +131,8 @@ static void print_message(const struct co *co, char *out, size_t cap)
         term_print_redacted(m->data, m->len, out, cap);
 }
 
-/* Writes the fields that all samples have, up to the key of the stack. The caller must then write the stack,
- * followed by the field `message`. */
+/* Writes the fields that all samples have, and then the key of the stack field. The caller must write the
+ * stack's value, followed by the field `message`. */
 static void begin_sample(struct build *b, const struct vm *vm, const struct proc *p, const char *child,
                          const char *behavior, unsigned periods)
 {

@@ -1,12 +1,13 @@
 /* profile.h - samples the Lua code and the C callbacks of a host's workers, for `dozor profile`.
- * Owns:    one kernel timer for each thread of the scheduler, which counts its CPU time. It runs only while
- *          the process that receives the samples is alive.
+ * Owns:    one kernel timer for each thread of the scheduler. The timer counts that thread's CPU time, and
+ *          runs only while the process that receives the samples is alive.
  * Threads: the timer's own thread.
- * Fails:   a thread for which the kernel refuses a timer is not sampled; core.profile counts such threads.
+ * Fails:   if the kernel refuses to create a timer, that thread is not sampled. core.profile returns the
+ *          number of unsampled threads.
  *
- * The timer raises the signal of interrupt.h, whose handler sets a hook that takes one sample. To interrupt.c
- * that hook is a user's hook, so the watchdog takes precedence. No hook runs during a C callback, so there
- * the handler only counts the periods, and one sample is sent after the callback. */
+ * The timer raises the signal of interrupt.h, and the signal handler sets a hook that takes one sample.
+ * interrupt.c treats that hook like a user's hook, so the watchdog takes precedence. No hook runs during a C
+ * callback, so the handler then only counts the periods, and one sample is sent after the callback. */
 #ifndef VM_HOOKS_PROFILE_H
 #define VM_HOOKS_PROFILE_H
 
@@ -15,12 +16,14 @@ struct proc;
 struct vm;
 struct vm_shared;
 
-/* Call it on the carrier's thread, once its signal is known. The timer is deleted with the carrier. */
+/* Creates the carrier's timer. Call this function on the carrier's thread, after `c->signal` has been set.
+ * The timer is deleted with the carrier. */
 void profile_open(struct carrier *c, struct vm_shared *shared);
 /* Handles the timer's signal, which accounts for `periods` sampling periods. `vm` belongs to the worker that
  * the thread is running, and may be NULL. Async-signal-safe. */
 void profile_on_signal(const struct carrier *c, struct vm *vm, unsigned periods);
-/* Sends the periods that have been counted during a C callback of p, as the frame "[C] name". */
+/* Sends one sample for the periods that were counted during a C callback of `p`. The sample's frame is "[C]
+ * name". */
 void profile_send_c_sample(struct vm *vm, const struct proc *p, const char *name);
 
 #endif

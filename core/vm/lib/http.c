@@ -1,5 +1,5 @@
-/* http.c - lets `test.request` use the HTTP server's own parser and writer, without a connection, and lets
- * a handler decide about the origin of a WebSocket, and give a file to its connection. */
+/* http.c - lets `test.request` use the HTTP server's own parser and writer, without a connection. Also lets a
+ * handler accept or refuse the origin of a WebSocket, and hand a file to the handler's connection. */
 #include <fcntl.h>
 #include <limits.h>
 #include <string.h>
@@ -97,8 +97,9 @@ static int http_respond(lua_State *L)
     return 2;
 }
 
-/* Opens the regular file at `path`, whose components from `name` on must not be symbolic links. Returns -1 for
- * anything else. Overwrites the slashes of `name`.
+/* Opens the regular file at `path`. `name` points into `path`, and no path component from `name` on may be a
+ * symbolic link. Returns the descriptor, or -1 if the file cannot be opened under these conditions.
+ * Overwrites the slashes in `name`.
  *
  * openat2 could do this in one call, but an older seccomp filter may kill the node for using that system
  * call. */
@@ -140,7 +141,8 @@ static int open_plain_file(lua_State *L)
     char *own_name = mempcpy(mempcpy(path, folder, folder_len), "/", 1);
     memcpy(own_name, name, name_len + 1);
 
-    /* A disk may hang, and the watchdog can replace a worker only while it is outside the core's section. */
+    /* Leave the core's section, because a disk may hang, and the watchdog can replace a worker only outside
+     * the section. */
     struct section *section = &worker_of_thread(vm_state(L)->thread)->section;
     section_leave(section, false);
     int fd = open_without_links(path, own_name, &status);

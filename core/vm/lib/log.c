@@ -13,8 +13,8 @@
 
 #define MAX_FIELDS 32
 
-/* Returns the Lua string at `index` as a C string. Each zero byte is replaced by UTF8_NUL_SYMBOL, because it
- * would end the C string. */
+/* Returns the Lua string at `index` as a C string. A zero byte would end the C string, so each zero byte is
+ * replaced by UTF8_NUL_SYMBOL. */
 static const char *check_text(lua_State *L, int index)
 {
     size_t len;

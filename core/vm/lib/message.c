@@ -440,7 +440,7 @@ static int run_direct_call(lua_State *L, struct vm *vm, struct proc *idle, struc
     if (turn_call_direct(vm, idle, m, shared, 2))
         return wait_take_reply(L, vm);
 
-    if (co->given) { /* the reply stays on the stack while the caller gives way */
+    if (co->given) { /* the reply stays on the stack while the caller yields */
         co->given = false;
         co->self_ending = true;
         co->resume_with = RESUME_WITH_VALUES;

@@ -1,6 +1,6 @@
 /* metrics.c - Lua functions for the host's metrics and work (proc/work.h), and for the connection data that
- * dozor.http needs. Metrics, and the series of metrics_series, live as long as the host, so they are passed to Lua
- * as light userdata. */
+ * dozor.http needs. Metrics are passed to Lua as light userdata, because they live as long as the host. The
+ * same applies to the series that metrics_series returns. */
 #include <lauxlib.h>
 #include <math.h>
 

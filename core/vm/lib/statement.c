@@ -1,8 +1,9 @@
-/* statement.c - binds, runs and reads a statement in one call. Through the FFI, each parameter and each
- * column would take calls of its own, and LuaJIT interprets many of those.
+/* statement.c - binds a statement's parameters, runs the statement and reads its rows, all in one call from
+ * Lua. The FFI would need separate calls for each parameter and each column, and LuaJIT would run many of
+ * those calls in its interpreter.
  *
- * A statement is the FFI's pointer from sqlite3_prepare_v2. A string is bound as a blob, a number or `true`
- * as an integer, and nil or `false` as NULL. A column that is NULL is read as `false`. */
+ * A statement is passed as the FFI pointer that sqlite3_prepare_v2 has produced. A string is bound as a blob,
+ * a number or `true` as an integer, and nil or `false` as NULL. A column that is NULL is read as `false`. */
 #include "vm/lib/statement.h"
 
 #include <dlfcn.h>
@@ -33,7 +34,7 @@ enum { SQLITE_INTEGER = 1, SQLITE_NULL = 5, SQLITE_ROW = 100 };
     X(const void *, value_blob, void *)                                                                      \
     X(int, value_bytes, void *)
 
-/* The upvalue of all functions. */
+/* Every Lua function in this file has this struct as its upvalue. */
 struct sqlite {
 #define DECLARE(result, name, ...) result (*name)(__VA_ARGS__);
     FUNCTIONS(DECLARE)
@@ -53,7 +54,7 @@ static void *statement_of(lua_State *L)
 static void finish(const struct sqlite *lib, void *statement)
 {
     lib->reset(statement);
-    lib->clear_bindings(statement); /* a parameter that the next run leaves out is NULL */
+    lib->clear_bindings(statement); /* so a parameter that the next run omits will be NULL */
 }
 
 static int64_t saturate(lua_Number n)
@@ -110,8 +111,8 @@ static int change(lua_State *L)
     return run_change(L, lib, statement_of(L));
 }
 
-/* change_value(statement, value, ...) -> like change. Unless the record's value is nil or false, its header,
- * its state and its size are bound to the statement's last three parameters. */
+/* change_value(statement, value, ...) -> the same results as `change`. `value` is a record's value. Unless it
+ * is nil or false, its header, state and size are bound to the statement's last three parameters. */
 static int change_value(lua_State *L)
 {
     struct sqlite *lib = sqlite_of(L);
@@ -130,7 +131,7 @@ static int change_value(lua_State *L)
     return run_change(L, lib, statement);
 }
 
-/* Pushes the current row, with the field names in argument 2. */
+/* Pushes the current row as a table. Argument 2 is the list of the table's field names. */
 static void push_row(lua_State *L, const struct sqlite *lib, void *statement)
 {
     int count = (int)lua_objlen(L, 2);
@@ -145,8 +146,8 @@ static void push_row(lua_State *L, const struct sqlite *lib, void *statement)
         } else if (type == SQLITE_INTEGER) {
             lua_pushnumber(L, lib->value_double(value));
         } else {
-            /* Call value_blob before value_bytes, because it may convert the value, and so change the
-             * length. */
+            /* Call value_blob before value_bytes, because value_blob may convert the value, which can change
+             * the length. */
             const char *bytes = lib->value_blob(value);
             lua_pushlstring(L, bytes ? bytes : "", (size_t)lib->value_bytes(value));
         }
@@ -190,7 +191,7 @@ static int next_row(lua_State *L)
     return 2;
 }
 
-/* finish(statement): ends a series of `next_row`. */
+/* finish(statement): ends a series of calls to `next_row`. */
 static int finish_rows(lua_State *L)
 {
     finish(sqlite_of(L), statement_of(L));
@@ -203,7 +204,8 @@ static int free_sqlite(lua_State *L)
     return 0;
 }
 
-/* sqlite_statements(file) -> the functions above. The caller has loaded the library, and keeps it loaded. */
+/* sqlite_statements(file) -> a table of the functions above. The caller must have loaded the SQLite library
+ * `file`, and must keep it loaded. */
 static int sqlite_statements(lua_State *L)
 {
     static const luaL_Reg functions[] = {{"change", change},      {"change_value", change_value},
@@ -230,7 +232,8 @@ static int sqlite_statements(lua_State *L)
 
 void lib_statement_open(lua_State *L)
 {
-    /* The userdata is created with the Lua state, so that no process counts as its owner (process/release.h). */
+    /* The userdata is created together with the Lua state, so that no process counts as the userdata's owner
+     * (process/release.h). */
     struct sqlite *lib = lua_newuserdata(L, sizeof *lib);
     *lib = (struct sqlite){};
     lua_createtable(L, 0, 1);

@@ -1,5 +1,5 @@
-/* statement.h - the Lua functions that run a prepared statement of SQLite (lua/dozor/store/sqlite). They need
- * no host, because the store's agent calls them. */
+/* statement.h - the Lua functions that run a prepared SQLite statement (lua/dozor/store/sqlite). The store's
+ * agent calls these functions, so they must work without a host. */
 #ifndef VM_LIB_STATEMENT_H
 #define VM_LIB_STATEMENT_H
 

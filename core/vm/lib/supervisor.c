@@ -130,7 +130,9 @@ static int load(lua_State *L)
     return 2;
 }
 
-/* add_load(change [, weight]) -> nothing, or the packed refusal of a child with that weight */
+/* add_load(change [, weight]) adds `change` to this node's load, and returns nothing. If `weight` is positive
+ * and the change does not fit, the load stays unchanged, and the result is the packed error that refuses a
+ * child of that weight. */
 static int add_load(lua_State *L)
 {
     struct rt *rt = vm_rt(L);

@@ -248,7 +248,8 @@ static int busy_length(lua_State *L)
     return 2;
 }
 
-/* set_router_queues(length, is_nearly_full): the router's senders pause unless the length is 0. */
+/* set_router_queues(length, is_nearly_full) records the state of the router's queues. While `length` is not
+ * 0, processes that send through the router pause. */
 static int set_router_queues(lua_State *L)
 {
     vm_state(L)->router_queues =

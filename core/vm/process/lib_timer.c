@@ -200,8 +200,9 @@ static void sweep(struct vm *vm, const struct send_timer *added)
     }
 }
 
-/* The handle of a timer is a ref (see gets_ref) or, because that is cheaper, the timer's number. Each Lua
- * state counts these numbers from its own origin, so a handle from another worker matches no timer here. */
+/* Returns a new numeric timer handle. A handle is a number, which is cheaper than a ref, unless gets_ref is
+ * true. Each Lua state counts from a different starting number, so a handle from another worker matches no
+ * timer here. */
 static uint64_t next_handle(struct vm *vm)
 {
     if (!vm->last_timer)
@@ -209,8 +210,8 @@ static uint64_t next_handle(struct vm *vm)
     return ++vm->last_timer;
 }
 
-/* True if the process gets refs as timer handles. The state of such a process may be saved, or moved to a
- * node that runs version 1.2, which accepts only a ref as a handle. */
+/* True if the process gets refs as timer handles. That is the case if the process's state may be saved, or
+ * may be moved to a node that runs version 1.2. That version accepts only a ref as a handle. */
 static bool gets_ref(const struct proc *p)
 {
     return (p->flags & PROC_DURABLE) || (p->role & ROLE_GUARDED);
@@ -296,7 +297,8 @@ static int check_delay(lua_State *L)
     return 0;
 }
 
-/* Returns the pending timer whose handle is the first argument, or NULL. Raises if that is not a handle. */
+/* Returns the pending timer whose handle is the first argument, or NULL. Raises an error if the argument is
+ * not a handle. */
 static struct send_timer *find_timer(lua_State *L, struct vm *vm)
 {
     double number = tvalue_number(stack_get(L, 1)); /* NaN for any other type */

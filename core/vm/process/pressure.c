@@ -6,7 +6,7 @@
 #define NS_PER_MS         UINT64_C(1000000)
 #define FIRST_CHECK_MS    1u
 #define SHORT_PAUSE_MS    500u   /* the longest pause of a process that has a deadline */
-#define SEARCHED_MESSAGES 10000u /* how far a sender looks for a call that it must answer */
+#define SEARCHED_MESSAGES 10000u /* how many of its own messages a sender searches for an unanswered call */
 
 static bool is_here(const struct vm *vm, const struct slot *s)
 {
@@ -54,8 +54,8 @@ static bool is_same_slot(const struct nodes *nodes, struct pid a, struct pid b)
     return a.slot == b.slot && nodes_resolve(nodes, a.node) == nodes_resolve(nodes, b.node);
 }
 
-/* True if the sender has taken a call of `caller` without replying, or has one in its mailbox. Returns `if_unknown`
- * if the sender has too many other messages. */
+/* True if the sender has an unanswered call from `caller`, either already taken or still in the mailbox.
+ * Returns `if_unknown` if the sender has too many messages to search. */
 static bool is_called_by(const struct nodes *nodes, const struct co *sender, struct pid caller,
                          bool if_unknown)
 {
@@ -82,7 +82,7 @@ static bool has_queued_call(const struct proc *p)
     return m && m->kind == MSG_CALL;
 }
 
-/* True if the receiver may be unable to continue before the sender does, so that a pause would hold up both. */
+/* True if the receiver may be waiting for the sender, in which case a pause would hold up both. */
 static bool waits_for_sender(const struct vm *vm, struct busy busy, const struct co *sender)
 {
     const struct rt *rt = vm->shared->rt;
@@ -102,7 +102,8 @@ static bool waits_for_sender(const struct vm *vm, struct busy busy, const struct
     if (awaited != (own | AWAITED_IN_CALL))
         return false;
 
-    /* A caller's `awaited` stays set until that process runs again, which may be long after the reply. */
+    /* The caller's `awaited` stays set until the caller runs again, which may be long after the reply. The
+     * code therefore checks that the call is still unanswered. */
     return is_called_by(&rt->nodes, sender, (struct pid){.node = table_node(waiting), .slot = waiting->index},
                         true);
 }
@@ -115,8 +116,8 @@ static struct busy examine_for(const struct vm *vm, const struct co *co, const s
     /* A process that is starting or stopping avoids pauses. A start that timed out would be repeated, and
      * would send all its messages again. A stop that timed out would miss its last save. */
     bool is_in_a_hurry = co->phase == PHASE_INIT || pressure_has_deadline(co->proc);
-    /* Such a process never pauses for a vacant name, because a supervisor may be waiting for this start or
-     * stop before it starts the name's next owner. */
+    /* A starting or stopping process never pauses for a vacant name. A supervisor may be waiting for this
+     * start or stop to finish before it starts the name's next owner. */
     bool is_vacancy = pause->kind == PAUSE_LOCAL && pid_is_none(busy.receiver);
 
     if ((is_in_a_hurry && (!busy.is_nearly_full || is_vacancy)) || waits_for_sender(vm, busy, co))
@@ -134,8 +135,8 @@ static void wait_for_check(struct vm *vm, struct co *co, struct pid receiver, ui
     table_set_awaited(co->proc->slot, AWAITED_IN_PAUSE | (slot ? slot->index : 0));
 
     /* A pause counts as progress, so that the processes that send to this sender do not consider it stuck.
-     * This applies only if the chain of waits can be followed to its end. The processes in an undetected
-     * cycle therefore count as stuck in the end, which breaks the cycle. */
+     * The exception is a pause whose chain of waits cannot be followed to its end. The processes in an
+     * undetected cycle therefore count as stuck eventually, which breaks the cycle. */
     if (slot && table_follow_waits(table, slot, 0))
         table_count_progress(co->proc->slot);
 
@@ -152,11 +153,12 @@ static bool begin(struct vm *vm, struct pause pause)
 
     /* The pause ends when the queue is shorter than `pause.length`. If each sender continued as soon as one
      * message was taken, a nearly full mailbox would stay nearly full, and the latest sender would get every
-     * free place. A local sender therefore waits until one more message has been taken. A remote sender
-     * always does that, because the announced length does not include the sender's own message.
+     * free place. If a local mailbox is nearly full, the sender therefore waits until a second message has
+     * been taken. A remote sender always waits for a second message, because the announced length does not
+     * include the sender's own message.
      *
      * The router has not counted the sender's message yet, and may forward it at once. A sender to the router
-     * therefore waits only until the router's queues are no longer than they were before. */
+     * therefore waits only while the router's queues are longer than they were before the send. */
     pause.length = busy.length;
     if (pause.kind == PAUSE_LOCAL && busy.is_nearly_full)
         pause.length--;
@@ -194,8 +196,8 @@ int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver)
     struct pid to = {table_node(receiver), receiver->index,
                      atomic_load_explicit(&receiver->gen, memory_order_relaxed)};
 
-    /* A yield is not enough for a busy receiver, even on this worker, because it may take only one message in its
-     * time slice. */
+    /* If the receiver is busy, the sender pauses even if both are on this worker. A yield would not be
+     * enough, because the receiver may take only one message in its time slice. */
     if (lua_isyieldable(L) && begin(vm, (struct pause){.kind = PAUSE_LOCAL, .to = to}))
         return wait_park(L);
 
@@ -216,9 +218,9 @@ static bool has_unread_messages(const struct vm *vm, struct pid pid)
     return slot && table_messages(slot) > 0;
 }
 
-/* A pause has no time limit while the queue is nearly full. Each sender that stopped pausing would add a
- * message, so many senders would overflow the queue. Such a pause ends at the latest when the receiver counts
- * as stuck. */
+/* Returns the time limit of a pause. There is no limit while the queue is nearly full, because each sender
+ * that stopped pausing would add a message, and many senders would overflow the queue. An unlimited pause
+ * still ends when the receiver counts as stuck. */
 static uint64_t longest_pause_ms(const struct co *co, bool is_nearly_full)
 {
     if (pressure_has_deadline(co->proc))
@@ -226,7 +228,8 @@ static uint64_t longest_pause_ms(const struct co *co, bool is_nearly_full)
     if (is_nearly_full)
         return TIME_FOREVER;
 
-    /* Another node needs a moment to report that its receiver is slow. */
+    /* A remote pause may last longer, because the other node needs a moment to report that its receiver is
+     * slow. */
     return co->pause.kind == PAUSE_REMOTE ? BUSY_SLOW_MS + SHORT_PAUSE_MS : BUSY_SLOW_MS;
 }
 

@@ -1,9 +1,11 @@
-/* pressure.h - back-pressure. After a send or a cast, the sender yields to a receiver with a long mailbox. It
- * pauses if the destination is busy, until that queue has become shorter. The destination may be a mailbox on
- * this node or a vacant name (cluster/busy.h), either of these on another node (cluster/busy_mailboxes.h),
- * or the queues of the worker's router (routing/router.lua).
+/* pressure.h - back-pressure. After a send or a cast, the sender yields to a receiver with a long mailbox. If
+ * the destination is busy, the sender pauses until the destination's queue has become shorter. The
+ * destination may be:
+ * - a mailbox or a vacant name on this node (cluster/busy.h);
+ * - a mailbox or a vacant name on another node (cluster/busy_mailboxes.h);
+ * - the queues of the worker's router (routing/router.lua).
  * Owns:    struct pause of each coroutine, and the field `awaited` of each slot.
- * Threads: the sender's worker. What it reads of other workers' slots is only a hint.
+ * Threads: the sender's worker. Values that it reads from other workers' slots are only hints.
  * Fails:   never. Without a pause, a full mailbox drops messages as usual. */
 #ifndef VM_PROCESS_PRESSURE_H
 #define VM_PROCESS_PRESSURE_H
@@ -46,15 +48,15 @@ static inline bool pressure_has_busy_remote(const struct vm *vm)
 }
 
 /* Call after a send or a cast, at a point where Lua can yield. The destination is `name`, or `to` if `name`
- * is NULL. `name_id` comes from the message. If the sender must pause, begins that wait and returns true. The
- * calling C function must then return wait_park to Lua. */
+ * is NULL. `name_id` comes from the message. If the sender must pause, this function begins the pause and
+ * returns true. The calling C function must then return the result of wait_park to Lua. */
 bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest *name, uint32_t name_id);
 
 /* Like busy_examine, for a process on any node. */
 struct busy pressure_examine(const struct vm *vm, struct pid to);
 
-/* True if the process is being stopped or moved. A kill at its deadline would lose all that it has yet to send,
- * so its pauses must be rare and short. */
+/* True if the process is being stopped or moved. The process's pauses must then be rare and short, because it
+ * is killed at its deadline, and any messages that it has not sent by then are lost. */
 bool pressure_has_deadline(const struct proc *p);
 
 /* Call instead of resuming a process whose `pause.kind` is set. Returns true if it is waiting again. */

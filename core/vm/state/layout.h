@@ -97,7 +97,7 @@ static inline const Node *tab_nodes(const GCtab *t)
     return noderef(t->node);
 }
 
-/* Returns t[key] for a string, like lj_tab_getstr but without a call. */
+/* Returns t[key] for a string key. Like lj_tab_getstr, but inline. */
 static inline tvalue tab_field(const GCtab *t, const GCstr *key)
 {
     for (const Node *n = hashstr(t, key); n; n = nextnode(n))

@@ -1,5 +1,5 @@
 --- better_nodes.lua - decides where `dozor rebalance` moves the independent children of a supervisor that is
---- not shared. It asks the supervisor about each child, but moves none.
+--- not shared. This module asks the supervisor about each child, but does not move any child.
 ---
 --- | selector                          | a child goes to                                                  |
 --- |-----------------------------------|------------------------------------------------------------------|
@@ -7,8 +7,8 @@
 --- | local_first, local                | its supervisor's node                                            |
 --- | round_robin, least_loaded, random | the emptiest allowed node, until the counts differ by at most 1  |
 ---
---- A child with a weight moves only to a node with room. If such a child has the selector `least_loaded`, it
---- moves to the node that the selector names, and the last row does not apply.
+--- A child with a weight moves only to a node with room. If such a child has the selector `least_loaded`, the
+--- table's last row does not apply: the child moves to the node that the selector names.
 
 local cluster = require "dozor.cluster"
 local core_request = require "dozor.runtime.request"
@@ -28,7 +28,7 @@ local LOCAL = util.set_of { "local_first", "local" }
 ---@field node string
 ---@field weight? integer
 ---@field room_needed? integer see `room_needed`
----@field selector dozor.Selector its own, or else its supervisor's
+---@field selector dozor.Selector the child's own selector, or else its supervisor's
 
 --- Returns the name of the selector that makes the final choice, or nil for `{ node }` and a function value.
 local function name_of(selector)
@@ -103,8 +103,9 @@ function M.room_needed(plan, sup, child)
   return child.room_needed
 end
 
---- Returns the nodes in `up` that have room for the child, and the child's own node if it is among them.
----@param plan { loads: table<string, dozor.inspect.Load>? } remembers the room that the planned moves leave
+--- Returns the nodes in `up` that have room for the child. The child's current node always counts as having
+--- room.
+---@param plan { loads: table<string, dozor.inspect.Load>? } tracks each node's room after the planned moves
 local function with_room(plan, child, up)
   if child.room_needed == 0 then return up end
   plan.loads = plan.loads or loads.read()
@@ -117,13 +118,14 @@ local function with_room(plan, child, up)
   return fitting
 end
 
---- Subtracts the room that the child needs from its new node in the plan. The room that the child frees on
---- its old node is not added, because the moves may be made in another order.
+--- Updates the plan for a move: subtracts the room that the child needs from the free room of `node`. The
+--- room that the child frees on its old node is not added, because the moves may be made in another order.
 local function take_room(plan, child, node)
   if child.room_needed > 0 then plan.loads[node].room = plan.loads[node].room - child.room_needed end
 end
 
---- Chooses the node to which a drain moves a child with a weight, or returns nil if none has room for it.
+--- Chooses the node to which a drain moves a child with a weight. Returns nil if the child stays, for example
+--- because no other node has room for it.
 ---@param plan table empty before the first call, and the same for all children of the supervisor
 ---@param child { id: string, node: string, room_needed: integer }
 ---@return string?

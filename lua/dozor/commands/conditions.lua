@@ -1,5 +1,6 @@
---- conditions.lua - parses the conditions that an operator types. A value of --where is one condition. The
---- dashboard's search takes a line of them, such as `where owner = 'Ann Lee' and balance > 5800`.
+--- conditions.lua - parses the conditions that an operator types. Each value of --where is one condition. The
+--- dashboard's search takes several conditions in one line, such as
+--- `where owner = 'Ann Lee' and balance > 5800`.
 
 local json = require "dozor.json"
 local durable_options = require "dozor.store.durable_options"
@@ -18,8 +19,8 @@ local TAKEN_AS_TEXT = "dozor: --where compares %s with the text `%s`; give each 
 local function trimmed(text) return text:match "^%s*(.*%S)" or "" end
 
 --- Splits a line into conditions. A new condition begins at each field name that is followed by an operator,
---- except inside a quoted value. A value may therefore contain spaces without being quoted. A blank line
---- gives one condition, which is invalid.
+--- except inside a quoted value. A value may therefore contain spaces without being quoted. For a blank line,
+--- the result is a single invalid condition.
 ---@return string[]
 local function split(line)
   local texts, at = {}, line:lower():match "^%s*where%s+()[%a_]" or 1
@@ -37,8 +38,8 @@ local function split(line)
   return texts
 end
 
---- Parses a JSON number, boolean or string. Any other text is returned as a string, unless it begins with a
---- double quote; the result is then nil.
+--- Parses a JSON number, boolean or string. Other text is returned unchanged, as a string. If that other text
+--- begins with a double quote, however, the result is nil.
 local function value_of(text)
   local is_json, value = pcall(json.decode, text)
   local kind = is_json and type(value)
@@ -46,7 +47,7 @@ local function value_of(text)
   if not text:find '^"' then return text end
 end
 
---- Returns the condition, or nil and what is wrong with it.
+--- Parses one condition. If the text is invalid, returns nil and a message that says why.
 ---@return dozor.Condition?, string?
 local function condition_of(text)
   local field, operator, rest = text:match "^([^<>=!~]*)([<>=!~]+)%s*(.*)$"
@@ -101,8 +102,9 @@ function M.of_search(line)
   return conditions, options
 end
 
---- Parses the values of --where. A script may put any text after the operator, so that text never begins
---- another condition. Prints a warning if the dashboard's search would parse the same value differently.
+--- Parses the values of --where. Everything after the operator is the value to compare with, and never begins
+--- another condition, because a script may put any text there. Prints a warning if the dashboard's search
+--- would parse the same text differently.
 ---@param client dozor.control.Client
 ---@return dozor.Condition[]
 function M.of_option(client)

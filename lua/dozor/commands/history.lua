@@ -17,7 +17,7 @@ local SHOWN_BYTES, ERROR_BYTES = 100, 200 -- of one value, and of an error
 local TRACE_DIGITS = 8 -- enough for `dozor logs`
 local WORKFLOW_VALUES = { "input", "value", "result" }
 
---- The message for a child without any row; its argument is the path.
+--- The message for a child whose history has no rows. `%s` stands for the child's path.
 M.NO_HISTORY = "%s has no history; an entity keeps one if it has the option history"
 
 local function brief(value) return text.line(show(value, ""), SHOWN_BYTES) end

@@ -18,8 +18,8 @@ local function loss_text(lost)
   return ("lost at %s (%s)%s"):format(text.clock(lost.at), timeline.loss(lost.reason), replaced)
 end
 
---- Formats a node's load. No load is shown if the cluster uses no weights, because the attribute `capacity`
---- may then mean something else.
+--- Formats a node's load. If the cluster uses no weights, no load is shown, because the attribute `capacity`
+--- may then have a meaning that is unrelated to weights.
 ---@param found dozor.inspect.NodeInfo
 local function load_text(found, replies)
   local is_used = false

@@ -51,7 +51,8 @@ end
 
 local function score_text(by, score) return by == "memory" and text.bytes(score) or text.number(score) end
 
---- Modules are not processes, so only this table lists them, and the JSON does not.
+--- Builds the table that `dozor ps` prints. The table also lists large modules, which the JSON output omits
+--- because they are not processes.
 local function table_of(options, found)
   local by, list = options.by, found.list
   if found.modules[1] then list = util.top(util.append(found.modules, list), "score", options.limit) end

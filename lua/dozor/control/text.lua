@@ -182,12 +182,12 @@ function M.columns(rows, right)
 end
 
 --- Formats an exit reason or an error. For a supervisor that has given up, the result includes the exit
---- reason of its child.
+--- reason of the child that made it give up.
 ---@param reason any
 function M.reason(reason)
   if type(reason) ~= "table" then return tostring(reason) end
   if reason.code == "max_restarts_exceeded" and reason.cause ~= nil then
-    -- If the child is a supervisor that has given up too, do not repeat the code.
+    -- If the child is itself a supervisor that has given up, do not repeat "max_restarts_exceeded".
     local cause = M.cause(reason.cause):gsub("^max_restarts_exceeded: ", "")
     return "max_restarts_exceeded: " .. cause
   end

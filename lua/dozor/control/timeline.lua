@@ -228,8 +228,8 @@ function M.rows(events, earlier)
   return rows, last
 end
 
---- Drops redundant events: a crash that the child's restart already reports, repeated reports of the same
---- node joining or leaving, and a new node's reports of the nodes that were there before it.
+--- Drops three kinds of redundant events: a crash that the child's restart event already reports; repeated
+--- reports that the same node has joined or left; and a new node's reports that the older nodes have joined.
 ---@param events table[] oldest first
 ---@return table[]
 function M.without_duplicates(events)
@@ -244,8 +244,9 @@ function M.without_duplicates(events)
     local is_reported = event.type == "process_crashed" and reported[event.pid]
     local is_repeated = key and seen[key] == event.type
 
-    -- Both ends of a new session report a join, and only the report about the newer node is kept. An
-    -- incarnation is the time at which its node started, so the older node has the smaller incarnation.
+    -- When two nodes connect, each reports that the other has joined. Only the report about the newer node is
+    -- kept. An incarnation is the time at which a node started, so the older node has the smaller
+    -- incarnation.
     local is_older = key and event.reason == "joined" and event.incarnation < (incarnations[event.node] or 0)
     if not (is_reported or is_repeated or is_older) then kept[#kept + 1] = event end
     if key and not is_older then seen[key] = event.type end

@@ -4,8 +4,9 @@
 --- capacity. A unit's weight is counted from before its record is claimed until after the record is released,
 --- so the unit keeps its room across restarts.
 ---
---- A node that agrees to a move *reserves* the room. Otherwise it would agree to all the moves of a drain,
---- and the units that do not fit would learn that only after they have been stopped.
+--- A node that agrees to receive a moving unit *reserves* room for that unit. Without reservations, the node
+--- would agree to all the moves of a drain, and a unit that does not fit would be refused only after it had
+--- been stopped on its old node.
 
 local core = require "dozor.core"
 local requests = require "dozor.coordinator.requests"
@@ -17,8 +18,9 @@ local MAX_WEIGHT = 1e9 -- as in core/proc/table.h
 
 local reservations = {} ---@type table<string, { weight: integer, from: string }> by the unit's key
 
---- Returns a child's weight, which comes from its listed spec, from the template, or from the spec `with` of
---- a dynamic child. The share has not validated `with` yet, so an invalid weight counts as 0.
+--- Returns a child's weight. The weight comes from the child's listed spec, from the template, or, for a
+--- dynamic child, from the spec `with`. The share has not validated `with` yet, so an invalid weight counts
+--- as 0.
 ---@param registration dozor.coordinator.Registration
 ---@param id string|false
 ---@param with? any[]|dozor.ChildSpec
@@ -52,7 +54,8 @@ function M.has_weights(child)
   return M.has_weights(nested.child_template)
 end
 
---- Replaces `counted` in the node's load with `weight`, or returns why that does not fit.
+--- Changes a unit's part of the node's load from `counted` to `weight`. Returns an error if the new weight
+--- does not fit.
 ---@return dozor.Error?
 local function recount(counted, weight)
   local refusal = weight ~= counted and core.add_load(weight - counted, weight)
@@ -63,13 +66,13 @@ local function recount(counted, weight)
   return err
 end
 
---- Takes the room for a unit that is about to be added, using its reservation if it has one. Returns why the
---- unit does not fit, or nil. The caller must then store the weight in the unit, whose removal frees the
---- room.
+--- Adds the weight of a new unit to the node's load, using the unit's reservation if there is one. Returns an
+--- error if the unit does not fit. After a success, the caller must store the weight in the unit, so that the
+--- room is freed when the unit is removed.
 ---@param key string
 ---@param weight integer
----@param is_blind? boolean the start skips the look-up of the record. Its claim fails if the unit is still on
----   its old node, so the reservation must stay
+---@param is_blind? boolean true if the start skips the look-up of the record. Such a start fails to claim the
+---   record if the unit is still on its old node, so the reservation is kept for a later start
 ---@return dozor.Error?
 function M.take(key, weight, is_blind)
   local reservation = not is_blind and reservations[key]
@@ -98,7 +101,8 @@ function M.reweigh(unit, weight, is_forced)
   return refusal
 end
 
---- Keeps room for a unit until it starts here, or `cancel` is called. Returns why it does not fit, or nil.
+--- Reserves room for a unit until the unit starts here or `cancel` is called. Returns an error if the unit
+--- does not fit.
 ---@param key string
 ---@param weight integer
 ---@param from string the node that the unit leaves
@@ -110,7 +114,7 @@ function M.reserve(key, weight, from)
 end
 
 --- Frees the room that is reserved for moves from a node.
----@param moves { from: string, keys: string[]? } without `keys`, all moves from that node
+---@param moves { from: string, keys: string[]? } without `keys`, all moves from the node `from` are cancelled
 function M.cancel(moves)
   for _, key in ipairs(moves.keys or util.sorted_keys(reservations)) do
     if reservations[key] and reservations[key].from == moves.from then M.take(key, 0) end

@@ -189,7 +189,8 @@ function M.choose(request, excluded)
   progress.is_last_resort = nil
   if node then return node end
 
-  if not me.registrations[request.name] then return nil, cause end -- it has stopped while the selector ran
+  -- The supervisor may have stopped while the selector ran.
+  if not me.registrations[request.name] then return nil, cause end
   local with_stopping = candidates(request, excluded, true)
   if #with_stopping == #staying then return nil, cause end
   progress.is_last_resort = true
@@ -207,8 +208,8 @@ local function is_hashed_here(registration, request)
   return child and child.is_hashed and M.choose(request, NONE_EXCLUDED) == me.node
 end
 
---- Returns the outcome for a unit that no node has accepted, or raises the error that its caller must get.
----@param cause? dozor.Error why a node has declined the unit, or why the selector has found none
+--- Returns the outcome for a unit that no node has accepted, or raises the error that the requester must get.
+---@param cause? dozor.Error why a node has declined the unit, or why the selector has found no node
 ---@param load_error? dozor.Error
 ---@param full_nodes? string[]
 ---@return dozor.coordinator.Outcome
@@ -249,8 +250,8 @@ local function place(request, own_refusal)
     load_error = load_error or outcome.load_error
     if outcome.expects_room then expects_room = true end
 
-    -- A lack of room takes precedence, because the unit can wait for room. A node that is merely unavailable,
-    -- for example because it is draining, gives no cause to report.
+    -- A lack of room takes precedence over other causes, because the unit can wait for room. If a node is
+    -- merely unavailable, for example because it is draining, its refusal is not reported as the cause.
     if errors.unplaced_weight(outcome.cause) then
       cause, full_nodes = outcome.cause, util.append(full_nodes or {}, { profile.node })
     elseif outcome.cause.code ~= "no_available_node" and not full_nodes then
@@ -453,8 +454,9 @@ local function locate_free(registration, operation, request, seen)
   return place(request)
 end
 
---- Starts the unit on this node without a look-up. If the claim is refused, the outcome has `seen`. Returns
---- nil if this node has no room for the unit, which is then likely to run elsewhere already.
+--- Starts the unit on this node without looking up its record first. If the claim is refused, the outcome has
+--- the field `seen`. Returns nil if this node has no room for the unit, because the unit is then probably
+--- running on another node already.
 ---@return dozor.coordinator.Outcome?
 local function start_blindly(request)
   request.progress.token = "blind"

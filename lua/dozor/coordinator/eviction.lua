@@ -1,16 +1,16 @@
 --- eviction.lua - makes room on a node that has reached `max_children`, by putting the child that has been
 --- idle longest to sleep.
 ---
---- Only a child knows when it was last used. The coordinator keeps each supervisor's candidates in a heap,
---- ordered by `used_at`. That is the last use that the coordinator knows of, and the true one may be later.
---- The first candidate is asked to sleep, on condition that it has not been used since the second candidate's
---- `used_at`. If it has been used since, it replies with the time of its last use, and returns to the heap
---- with that time.
+--- Only the child itself knows when it was last used. The coordinator keeps each supervisor's candidates in a
+--- heap, ordered by `used_at`. `used_at` is the last use that the coordinator knows of, so the child may have
+--- been used later. The first candidate is asked to sleep, on condition that it has not been used since the
+--- second candidate's `used_at`. If the first candidate has been used since then, it replies with the time of
+--- its last use, and is put back into the heap with that time.
 ---
---- At most MAX_SEARCHES starts search for a candidate at once, and the others wait in line. Concurrent
---- searches advance in step, so without that limit, no search of a large burst would end until all searches
---- had made their attempts. Their requests to sleep could also queue up for longer than REPLY_MS, and idle
---- children would then count as busy.
+--- At most MAX_SEARCHES starts search for a candidate at once, and the other starts wait in line. The limit
+--- has two reasons. First, concurrent searches take turns, so in a large burst no search would end until all
+--- searches had made their attempts. Second, the requests to sleep could queue up for longer than REPLY_MS,
+--- and idle children would then count as busy.
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
@@ -30,9 +30,9 @@ local FIRST_MESSAGE_MS = coordinator.FIRST_MESSAGE_MS
 
 ---@class dozor.coordinator.Searches the searches for an idle child of one supervisor
 ---@field count integer how many are running
----@field ended table a condition that is signalled when one of them ends
+---@field ended table a condition that is signalled when a search ends
 ---@field line dozor.coordinator.WaitingLine the starts that wait to search
----@field futile_attempts integer the attempts of the searches that have failed since the last success
+---@field futile_attempts integer the total attempts of all searches that have failed since the last success
 
 local heaps = {} -- a supervisor's name -> its heap, which is built when the limit is first reached
 local in_progress = {} ---@type table<string, dozor.coordinator.Searches> by a supervisor's name
@@ -145,9 +145,9 @@ local function evict_one(name)
   return has_room, attempts
 end
 
---- Called when a search has ended. Lets the next start in line begin its search. If the failed searches have
---- together asked as many children as the supervisor has on this node, all starts in line are refused
---- instead, because each of those starts would only ask the same children again.
+--- Called when a search has ended. Lets the next start in line begin its search. However, the failed searches
+--- may together have asked as many children as the supervisor has on this node. All starts in line are then
+--- refused, because each of them would only ask the same children again.
 ---@param searches dozor.coordinator.Searches
 local function pass_on(searches, name)
   local line = searches.line

@@ -6,8 +6,8 @@
 ---   1. It begins the operation "move" or "restart" (lifecycle.lua), so a unit that is still starting moves
 ---      only after its start is over.
 ---   2. `choose_destination` runs the selector, and asks the chosen node whether it would accept the unit.
----      The unit is not disturbed until a node has agreed, and has reserved room for its weight. A shutdown
----      that is short of time does not ask.
+---      The unit is not disturbed until a node has agreed and has reserved room for the unit's weight. A
+---      shutdown that is short of time does not ask the chosen node.
 ---   3. `await_ready` runs the *handover* (handover.lua): each process of the unit runs `before_move`,
 ---      finishes its current work, and sets the other messages aside. The operation is suspended meanwhile.
 ---      If anything has changed, the move begins again.
@@ -340,7 +340,7 @@ local function transfer(unit, request, node)
 end
 
 --- Returns the room that the unit needs on its next node: its own weight plus the weights of its descendants
---- on this node. Returns nil if there are no such weights.
+--- on this node. Returns nil if neither the unit nor those descendants have a weight.
 local function weight_with_children(unit)
   local may_have_children = not unit.has_activation and core.load() > 0
   if not may_have_children then return unit.weight end
@@ -408,7 +408,8 @@ local function move_unit(unit, options)
   if missed_saves.first(options.saves) then return { kind = "no_node", cause = missed_saves.CAUSE } end
   if not units.begin_operation(unit, "move") then return end
 
-  -- A unit that must stop goes to a node with room for itself, even if its children will be pending there.
+  -- If the unit must stop, its next node needs room only for the unit itself, even if the unit's children
+  -- will then be pending.
   local request = request_for(unit, options.cause)
   if not options.must_stop then request.weight = weight_with_children(unit) end
   local excluded = util.merge({ [core.node()] = options.leaves }, options.excluded or {})
@@ -517,8 +518,8 @@ local function restart(unit, request)
   return restart_here(unit, request)
 end
 
---- Runs `restart_child` on the node that owns the unit. The selector runs again, so the unit may move. With
---- `request.to`, this is also `dozor move`.
+--- Runs `restart_child` on the node that owns the unit. The selector runs again, so the unit may move.
+--- `dozor move` also uses this function, and names the destination in `request.to`.
 ---@param request dozor.coordinator.Request
 ---@return dozor.coordinator.Outcome
 function M.restart(request)

@@ -54,14 +54,14 @@ local VERIFY_MS = 1000
 ---@field behavior? string
 ---@field is_durable? boolean the child saves its state; nil if this node cannot load the behaviour
 ---@field indexes? string[][]
----@field keep_ms? number only for a workflow; infinite if its definition has none
+---@field keep_ms? number only for a workflow; infinite if the workflow's definition has no `keep_ms`
 ---@field is_hashed boolean the child's node selector is "hash"
 ---@field needs_nodes boolean|string see `needed_by` in expected_nodes.lua
 ---@field is_temporary boolean
 ---@field weight? integer
 ---@field must_be_added? boolean only for a template: its supervisor has `on_demand = false`
 ---@field is_supervisor? boolean
----@field has_inline_spec? boolean the child is a supervisor whose spec is part of this one
+---@field has_inline_spec? boolean the child is a supervisor whose spec is nested in its parent's spec
 ---@field excludes_node? boolean its `where` or `node` excludes this node; known only after an update
 
 ---@class dozor.coordinator.Profile what a node announces about itself
@@ -76,7 +76,7 @@ local VERIFY_MS = 1000
 ---@field timeline? integer the PostgreSQL timeline at the node's last renewal
 ---@field lease? integer
 ---@field is_ready? boolean the node's lease is valid
----@field knows_weights? true nil for an older node
+---@field knows_weights? true nil if the node's version of dozor does not support weights
 ---@field has_store_outage? boolean the node's connection for records does not work
 ---@field scan_outage? { cause: string, since: number } the node's scans keep failing; see scan_outage.lua
 ---@field is_draining? boolean the node accepts no new children, until `dozor undrain`

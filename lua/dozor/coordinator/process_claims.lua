@@ -25,7 +25,7 @@ local me = peers.me
 
 ---@class dozor.coordinator.ProcessClaim: dozor.coordinator.Claim
 ---@field requester dozor.Pid the durable process, or the coordinator during `edit`
----@field follows_crash? boolean when the record was granted, it showed that its last process had crashed
+---@field follows_crash? boolean at the time of the claim, the record showed that its last process had crashed
 
 local by_monitor = {} ---@type table<any, dozor.coordinator.ProcessClaim>
 local is_awaiting_store = false
@@ -236,8 +236,8 @@ function M.on_down(ref, reason)
   if not claim then return end
   by_monitor[ref] = nil
 
-  -- A process that exited before it got its record has run no code. The record therefore stays marked as
-  -- crashed only if it was marked before.
+  -- A process that exited before it got its record has run no code, so its exit does not count as a crash.
+  -- The record keeps the crash mark only if it already had that mark before the claim.
   if reason == "noproc" then claim.has_run = claim.follows_crash end
 
   local _, must_clean_up = claims.step(claim, "exit", reason)

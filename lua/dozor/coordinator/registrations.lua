@@ -226,18 +226,19 @@ function M.on_down(ref)
   units.on_supervisor_down(registration)
 end
 
---- Keeps a unit in `scan.unstarted`, and so reported as pending, until a scan has tried to start it.
+--- Waits until a scan has tried to start the unit, for at most FIRST_SCAN_MS. Meanwhile the unit stays in
+--- `scan.unstarted`, so it is reported as pending.
 local function await_scan(key, registration)
   local deadline = core.now() + FIRST_SCAN_MS
   while core.now() < deadline and me.registrations[registration.name] == registration do
-    if not scan.unstarted[key] then return end -- an update has removed it
+    if not scan.unstarted[key] then return end -- an update has removed the unit
     tasks.wait(peers.changed, deadline - core.now())
   end
 end
 
---- Requests the start of a unit until the unit runs, has found no room, or has failed once, and returns the
---- error of that failure. Later attempts are left to scan.lua, which finds the unit by its record's desired
---- state.
+--- Keeps requesting the start of a unit until the unit runs, no node has room for it, or a start fails. If a
+--- start fails, returns the error. Later attempts are left to scan.lua, which finds the unit by the desired
+--- state in the unit's record.
 ---@param registration dozor.coordinator.Registration
 ---@param id string|false
 ---@param revives? true|"undo" see dozor.coordinator.Asked

@@ -38,7 +38,7 @@ local M = {}
 ---@field to? string the only node that may start the unit
 ---@field from_node? string for a move: the node that the unit leaves; see also `departure_of`
 ---@field cause? dozor.coordinator.MoveCause for a move: why the unit leaves that node
----@field weight? integer for a move: the room to reserve, which may include the children below the unit
+---@field weight? integer for a move: the room to reserve, which may include the weights of descendants
 
 ---@class dozor.coordinator.Request: dozor.coordinator.Asked
 ---@field progress dozor.coordinator.Progress the only part of a request that changes

@@ -378,7 +378,7 @@ local function run_pass(source)
   return still_failing
 end
 
---- Returns the free room of each node that has a capacity, as of its last heartbeat.
+--- Returns the free room of each node that has a capacity, according to that node's last heartbeat.
 local function estimated_room()
   local room = {}
   for _, node in ipairs(cluster.nodes()) do
@@ -388,9 +388,9 @@ local function estimated_room()
   return room
 end
 
---- Ends the backoffs of units that were declined for lack of room, but only for as many units as fit into the
---- free room of the nodes that declined them. Retrying all pending units whenever one unit leaves would cost
---- a look-up and a placement for each pending unit.
+--- Ends the backoffs of units that were declined for lack of room, so that they are retried. Only as many
+--- units are retried as fit into the free room of the nodes that declined them. Retrying all pending units
+--- whenever one unit leaves would cost a look-up and a placement for each pending unit.
 local function retry_where_room_is_free()
   local waiting = {}
   for key, backoff in pairs(backoffs) do

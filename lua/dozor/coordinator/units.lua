@@ -61,7 +61,7 @@ local me = peers.me
 ---@field desired_state? dozor.store.DesiredState the record's desired state
 ---@field args? string the record's saved arguments
 ---@field spec? dozor.ChildSpec of a child that was added at run time to a supervisor without a template
----@field weight? integer what the unit adds to this node's load; nil if it has never had a weight
+---@field weight? integer what the unit adds to this node's load; nil if the unit has never had a weight
 ---@field record? dozor.store.Record read for the start, and kept until it is given to the first process
 ---@field is_durable? boolean the process saves its state in the record
 ---@field has_finished? true the last process finished its work by itself, perhaps while it was being stopped
@@ -487,9 +487,9 @@ function M.refusal(request)
   end
 end
 
---- Like `refusal`, for a unit that is about to move here. If this node is at `max_children`, it tries to put
---- an idle child to sleep, and waits for the result. A rebalance does not make room in this way. Room for the
---- unit's weight is reserved before that wait, during which the old node may be lost.
+--- Like `refusal`, for a unit that is about to move here. If this node is at `max_children`, this function
+--- tries to put an idle child to sleep, and waits for the result. It does not do so for a rebalance. Room for
+--- the unit's weight is reserved before that wait, because the unit's old node may be lost during the wait.
 ---@param request dozor.coordinator.Request
 ---@return dozor.Error?
 function M.refusal_of_move(request)
@@ -498,7 +498,8 @@ function M.refusal_of_move(request)
   if refusal and not may_evict then return refusal end
 
   if request.weight then
-    -- If the old node was lost after it had sent this request, nothing would cancel the reservation.
+    -- The old node may have been lost since it sent this request. Nothing would then cancel a reservation, so
+    -- the move is refused.
     local from = assert(request.from_node)
     if not peers.others[from] then return new_refusal("no_available_node", "has lost %s", from) end
     local lack_of_room = capacity.reserve(M.key(request.name, request.id), request.weight, from)
@@ -768,9 +769,9 @@ local function run_start(unit, request, started)
   claims.release(unit)
 end
 
---- The operation "set_desired_state", which makes a child always on, and saves the arguments or the spec for
---- its next start. Raises if the share rejects those arguments or that spec, or if a new weight does not fit.
---- Returns false if the child is gone, or this node has lost the record.
+--- Runs the operation "set_desired_state", which makes a child always on, and saves the arguments or the spec
+--- for the child's next start. Raises if the share rejects those arguments or that spec, or if a new weight
+--- does not fit. Returns false if the child is gone, or this node has lost the record.
 local function make_always_on(unit, request)
   if not M.begin_operation(unit, "set_desired_state") then return false end
 
@@ -778,7 +779,7 @@ local function make_always_on(unit, request)
   local old_weight = unit.weight or 0
   local weight = unit.spec and capacity.weight_of(unit.registration, unit.id, with) or old_weight
 
-  -- The share may reject the spec, so the unit keeps the larger weight during the call.
+  -- The share may reject the new spec, so the larger of the old and new weights is counted during the call.
   local refusal = capacity.reweigh(unit, math.max(weight, old_weight))
   if refusal then
     M.end_operation(unit)
@@ -1061,8 +1062,8 @@ function M.change(request)
   return { kind = "retry_now" }
 end
 
---- Marks the record of a listed unit as always on after the unit has found no room, so that the scan retries
---- the unit. Returns whether the record is marked. The record of a temporary unit is never marked.
+--- Called when no node has room for a listed unit. Marks the unit's record as always on, so that the scan
+--- retries the unit. Returns whether the record is marked. The record of a temporary unit is never marked.
 ---@param request dozor.coordinator.Request
 ---@param full_nodes string[] the nodes that had no room for the unit
 ---@return boolean
@@ -1071,7 +1072,8 @@ function M.leave_to_scan(request, full_nodes)
   local child = registration and registration.children[request.id]
   if not child or child.is_temporary then return false end
 
-  -- Starts are sent to the holder of a record, so only a node that the selector has chosen may claim it.
+  -- Marking the record requires claiming it. Starts are sent to the node that holds the record, so this node
+  -- may claim the record only if the selector has chosen this node.
   if (store.try("look_up", key) or {}).desired_state == "always" then return true end
   local can_claim = me.registrations[request.name] == registration and me.is_ready and not claims.get(key)
   if not (can_claim and util.contains(full_nodes, core.node())) then return false end

@@ -84,8 +84,8 @@ function M.add_last_crashes(owners, of_paths, only)
   end
 end
 
---- Sets `workflow` to "failed" or "stuck" in each of `children` that is such a workflow, whatever the status
---- of its process. It reads their records.
+--- Reads the record of each child in `children`. If the child is a workflow that has failed or is stuck, sets
+--- `child.workflow` to "failed" or "stuck", whatever the status of the child's process.
 ---@param supervisor? string the path of their supervisor; without it, each child has its own `path`
 ---@param children { id: string?, path: string? }[]
 function M.add_workflow_troubles(supervisor, children)
@@ -179,7 +179,8 @@ local function gave_up_of(ended, path)
   return { path = ended.path, at = ended.at, reason = text.line(text.cause(cause), 200) }
 end
 
---- Returns the results for the children and supervisors named `word` that a node remembers as gone, by path.
+--- Returns search results, keyed by path, for the children and supervisors named `word` that are gone but
+--- that some node still remembers.
 local function departed(word)
   local found = {}
   local function add(path, ended)
@@ -261,8 +262,8 @@ local function conditions_of(line)
   return where, texts
 end
 
---- Returns the options with which `dozor workflows` selects the workflows that `list` returns. Raises a usage
---- error for a condition that `list` refuses.
+--- Returns the options that make `dozor workflows` select the same workflows as `list` does for `params`.
+--- Raises a usage error for a condition that `list` refuses.
 ---@param params { status: string?, where: string?, bound: string? } `bound` is a further condition
 ---@return table<string, any>
 function M.filters_of(params)
@@ -296,7 +297,7 @@ local function describe_row(supervisor, row, has_workflows)
   return entry
 end
 
---- Formats conditions with every string in quotes, so that the page can show how it has read a search.
+--- Formats conditions with every string in quotes, so that the page can show how a search was parsed.
 local function reading_of(where)
   local texts = {}
   for i, condition in ipairs(where) do

@@ -410,12 +410,13 @@ end
 
 local WORKFLOW_ACTIONS = { retry = true, cancel = true }
 
---- Runs `dozor workflows` on one workflow, or on those that the query `entities` lists for the same
---- parameters. Returns nil for an unknown action.
+--- Runs an action of `dozor workflows` on one workflow, or on all the workflows that the query `entities`
+--- lists for the same parameters. Returns nil for an unknown action.
 ---
---- With `dry_run`, it only counts the workflows, and returns the condition `bound`. Passing `bound` to a
---- later call excludes the workflows that have begun since the dry run. `counted` is the dry run's count: if
---- more workflows than that match, the action is refused.
+--- With `dry_run`, this function only counts the workflows, and also returns a condition named `bound`.
+--- Passing `bound` to a later call excludes the workflows that have begun since the dry run. That call can
+--- also pass the dry run's count as `counted`. The action is then refused if more than `counted` workflows
+--- match.
 ---@param action string
 ---@param params table<"to"|"status"|"where"|"bound"|"dry_run"|"counted", string?>
 function M.act_on_workflows(action, params)

@@ -183,8 +183,8 @@ local function check_workers(add, node, facts)
   add("worker_lost", node, cause, "dozor logs worker", lost.timestamp)
 end
 
---- A healthy node may use most of its memory permanently, so the problem is only `info` unless the node has
---- just refused load.
+--- Reports a node that is short of memory. A healthy node may use most of its memory permanently, so the
+--- problem's severity is only `info`, unless the node has just refused work.
 local function check_memory(add, node, memory)
   if not memory or not (memory.is_short or memory.has_refused) then return end
 

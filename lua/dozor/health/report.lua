@@ -243,7 +243,7 @@ function M.build(replies, silent, unresponsive, awaited_nodes)
   return util.merge(report, { nodes = size, problems = problems, state = state }), notable
 end
 
---- Whether all nodes that have replied are starting, so that none can serve yet.
+--- True if every node that has replied is still starting, so that no node can serve yet.
 ---@param report dozor.health.Report
 ---@return boolean
 function M.is_starting(report)

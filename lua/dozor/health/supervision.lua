@@ -117,9 +117,9 @@ local function lacks_node(cause) return type(cause) == "table" and cause.code ==
 local function is_recent(since) return not since or core.wall_ms() - since < AWAITS_NODE_MS end
 
 --- Reports one problem for all the children that fit on no node, because the remedy is the same for all of
---- them. During a node's restart, the problem is only `info`. Returns how many always-on units lack room, by
---- the path of their supervisor.
----@param failures dozor.coordinator.Failure[] they include the children that start on demand
+--- them. During a node's restart, the problem's severity is only `info`. Returns a table that maps each
+--- supervisor's path to the number of its always-on units that lack room.
+---@param failures dozor.coordinator.Failure[] including the failures of children that start on demand
 ---@return table<string, integer>
 local function check_room(add, replies, notable, failures, restart)
   local weights, counts = {}, {}
@@ -152,7 +152,7 @@ local function check_room(add, replies, notable, failures, restart)
 end
 
 ---@param all dozor.inspect.Shared
----@param without_room integer how many of its missing children `check_room` has reported
+---@param without_room integer how many of the supervisor's missing children `check_room` has already reported
 local function check_shared(add, all, is_restarting, without_room)
   local first = all.first_missing or { path = all.path }
   local awaits_start = is_restarting and (lacks_node(first.cause) or not first.cause)
@@ -160,7 +160,7 @@ local function check_shared(add, all, is_restarting, without_room)
 
   local count = all.missing - without_room
   if count > 0 and not awaits_start then
-    -- `check_room` has reported a child that lacks room, so that child cannot be the example here.
+    -- If the first missing child lacks room, `check_room` has already reported it, so do not name it here.
     if errors.unplaced_weight(first.cause) then first = { path = all.path } end
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
     local what = ("%s: %s"):format(shared_view.missing_text({ first_missing = first }, count), cause)

@@ -41,7 +41,7 @@ local MESSAGES = {
   too_large = "the request is too large",
 }
 
---- Returns a `too_large` error whose message names the limit, and is shown to the client.
+--- Returns a `too_large` error with the message `text`, which names the limit and is shown to the client.
 ---@param text string
 ---@return table
 function M.too_large(text) return { code = "too_large", message = text, message_for_client = text } end
@@ -154,7 +154,7 @@ function M.describe(statuses, err, request)
   if has_lost_node and statuses.call_failed == nil then
     err = { code = "noconnection", message = err.message }
   end
-  -- If the call has failed while no node had room for its child, report that cause.
+  -- If the call has failed because no node had room for the called child, report the lack of room.
   if errors.unplaced_weight(err.cause) then err = err.cause end
 
   local status = statuses[err.code]

@@ -84,7 +84,8 @@ local function is_inside(root, link)
   return is_public(real:sub(#root + 1)) and not is_store_file(real)
 end
 
---- Reproducible builds give all files one mtime, so the ETag includes the ctime, which no program can set.
+--- Returns a file's ETag. Reproducible builds give all files the same mtime, so the ETag also includes the
+--- ctime, which no program can set.
 local function etag_of(size, mtime_sec, mtime_nsec, ctime_sec, ctime_nsec)
   return ('"%x-%x-%x-%x-%x"'):format(mtime_sec, mtime_nsec, ctime_sec, ctime_nsec, size)
 end
@@ -96,11 +97,12 @@ local function close(file)
   file.fd = nil
 end
 
---- Finds a file inside the folder, or returns nil. Only a regular file is opened for reading. It is closed
---- automatically if the process is killed.
+--- Opens a file inside the folder, or returns nil. Only a regular file is opened for reading. The file is
+--- closed automatically if the process is killed.
 ---
---- O_PATH finds a file without the effects of opening it: a FIFO does not block, and closing the descriptor
---- releases no lock of SQLite. Unlike a symbolic link, the descriptor cannot change after the check.
+--- The file is first located with O_PATH, which avoids the side effects of a real open: a FIFO does not
+--- block, and closing the descriptor releases none of SQLite's locks. A symbolic link could be redirected
+--- after the file has been checked, but the descriptor always refers to the checked file.
 local function open(folder, name)
   local root = uv.fs_realpath(folder) -- resolved for each request, because a deployment may change a link
   if not root then return nil end
@@ -128,7 +130,8 @@ end
 --- Like `open`, but only for the usual case: a regular file whose path below the folder has no symbolic link.
 --- `name` is then the file's real path, so the resolved path needs no second check.
 local function open_plain(folder, name)
-  if name:lower():find(".db", 1, true) then return nil end -- `open` checks whether it belongs to a store
+  -- Leave this name to `open`, which checks whether the file belongs to a store.
+  if name:lower():find(".db", 1, true) then return nil end
 
   local fd, size, mtime_sec, mtime_nsec, ctime_sec, ctime_nsec = core.open_plain_file(folder, name)
   if not fd then return nil end
@@ -139,7 +142,8 @@ local function open_plain(folder, name)
   return file
 end
 
---- Sends the file in chunks, to a caller that cannot take the file itself. Each call returns once the
+--- Sends the file in chunks. This is the fallback when the file's descriptor cannot be handed to the
+--- connection (`core.attach_file`). Each chunk is sent in a call to `connection`. That call returns once the
 --- socket has accepted the chunk, so a slow client costs one chunk of memory. If the file has shrunk, the
 --- connection is closed early, and the client sees an incomplete response.
 local function stream(http, file, connection, at, stop)
@@ -151,7 +155,8 @@ local function stream(http, file, connection, at, stop)
   end
 end
 
---- Returns the status for a request with a condition that is false (RFC 9110, section 13.2.2), or nil.
+--- Evaluates If-Match and If-None-Match (RFC 9110, section 13.2.2). Returns the status 412 or 304 if one of
+--- these conditions is false, and otherwise nil.
 local function status_of_conditions(request, etag)
   local required, known = request.headers["if-match"], request.headers["if-none-match"]
   if required and required ~= "*" and not required:gsub('W/"', ""):find(etag, 1, true) then return 412 end
@@ -180,7 +185,7 @@ local function send_body(http, file, response, from, at, stop)
   end
 
   if core.awaits(from) and core.attach_file(from, file.fd, at) then
-    file.fd = nil -- the connection closes it
+    file.fd = nil -- the connection will close the descriptor
     process.reply(from, { [KIND] = "file", status = response.status, headers = response.headers })
     return process.NOREPLY
   end
@@ -204,7 +209,7 @@ local function send(http, file, name, request, from)
     etag = file.etag,
   }
 
-  -- These fields need none of the checks of `http.response`.
+  -- The response is built directly, because these fields need none of the checks of `http.response`.
   local response = { [KIND] = "response", status = status or 200, headers = headers }
   if status or request.method == "HEAD" then return response end
 

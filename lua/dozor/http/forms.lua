@@ -1,4 +1,4 @@
---- forms.lua - the fields of a form or a query, in which a name may occur several times.
+--- forms.lua - decodes the fields of a form or a query string. A field's name may occur several times.
 
 local http_errors = require "dozor.http.errors"
 local multipart = require "dozor.http.multipart"
@@ -8,8 +8,8 @@ local M = {}
 
 ---@class dozor.http.FormLimits
 ---@field parts integer
----@field files integer each needs a descriptor
----@field text_bytes integer of the names and values of all text fields
+---@field files integer limited separately, because each file needs a descriptor
+---@field text_bytes integer the total size of the names and values of all text fields
 
 local function add(form, lists, name, value)
   form[name], lists[name] = value, lists[name] or {}
@@ -29,7 +29,7 @@ function M.decode(text)
   return form, lists
 end
 
---- Returns a function that adds to a total, and raises `too_large` once that exceeds the limit.
+--- Returns a function that adds to a total, and raises `too_large` once the total exceeds `limit`.
 ---@return fun(amount: integer)
 local function counter(limit, what)
   local total = 0
@@ -46,7 +46,8 @@ end
 ---@param read fun(): string? returns the body's next bytes, or nil at its end
 ---@param boundary string
 ---@param limits dozor.http.FormLimits
----@param on_file fun(part: dozor.http.Part): fun(data: string) its result gets each piece of the file
+---@param on_file fun(part: dozor.http.Part): fun(data: string) is called for each file, and returns a
+---   function that receives each piece of that file
 ---@return table<string, string> form
 ---@return table<string, string[]> lists
 function M.receive(read, boundary, limits, on_file)
@@ -73,7 +74,8 @@ function M.receive(read, boundary, limits, on_file)
     if not part.name then return begin_text(part.field) end
     if part.name ~= "" then return begin_file(part) end
 
-    -- For a file input in which nothing was chosen, a browser sends a part with no name and no content.
+    -- If the user has chosen no file in a file input, a browser sends a part with no file name and no
+    -- content. The file is therefore begun only when data arrives.
     local append
     return function(data)
       append = append or begin_file(part)

@@ -93,7 +93,8 @@ local function part_of(head)
   local parameters = parameters_of(headers["content-disposition"] or "")
   if not parameters.name then refuse "has a part without a name" end
 
-  -- RFC 2388 nested the files of one field in a single part, which would become a text field here.
+  -- RFC 2388 nested the files of one field in a single part. Such a part is refused, because it would
+  -- otherwise be treated as a text field.
   local name, content_type = file_name_of(parameters), headers["content-type"]
   if not name and (content_type or ""):lower():find "^multipart/mixed" then
     refuse "has several files in one part; send each as a part of its own"
@@ -118,8 +119,8 @@ local function read_more(input)
   input.text = rest == "" and piece or rest .. piece
 end
 
---- Returns the position of the longest suffix of `text`, from `at` on, with which the marker begins. Returns
---- `#text + 1` if there is no such suffix.
+--- Finds the longest suffix of `text` that is a prefix of `marker` and starts at or after `at`. Returns the
+--- position of that suffix, or `#text + 1` if there is none.
 local function find_partial(text, at, marker)
   local first = marker:sub(1, 1)
   local from = text:find(first, math.max(at, #text - #marker + 2), true)

@@ -64,7 +64,8 @@ local function wait_text(waits_for, targets)
   return WAITS[waits_for]:format(#targets > 0 and text.line(names) or "another process")
 end
 
---- Returns the description of a pause after a message, and the busy process as a list of at most one name.
+--- Describes why a process is pausing after it has sent a message. Also returns a list with the name of the
+--- busy receiver; the list is empty if there is no receiver to name.
 ---@param activity dozor.runtime.Activity
 local function describe_pause(activity)
   local pid, node = activity.receiver, activity.receiver_node

@@ -33,7 +33,8 @@ local function read_all()
       local crash = { path = path, pid = event.ended or event.pid, at = event.timestamp }
       crash.reason = event.reason
 
-      -- The event of a supervisor that has given up has no cause, so use the last crash among its children.
+      -- When a supervisor gives up, its event has no cause, so use the last crash among its children as the
+      -- cause.
       local inner = event.reason == "max_restarts_exceeded" and by_path[path .. "/"]
       if inner then crash.reason = { code = event.reason, cause = inner.reason } end
 

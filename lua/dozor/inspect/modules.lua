@@ -1,5 +1,5 @@
---- modules.lua - measures the memory that modules and the files of behaviours keep, which belongs to no
---- process's state.
+--- modules.lua - measures the memory that is kept alive by modules and by behaviour files. That memory
+--- belongs to no process's state.
 
 local core = require "dozor.core"
 local nodes = require "dozor.control.nodes"
@@ -10,16 +10,17 @@ local util = require "dozor.runtime.util"
 
 local M = {}
 
-local MIN_BYTES = 2 ^ 20 -- on all workers together
-local MAX_FIELDS, MAX_VALUES = 1000, 50000 -- bound the search for the variables of the files
+local MIN_BYTES = 2 ^ 20 -- a file is reported if it keeps at least this much on all workers together
+local MAX_FIELDS, MAX_VALUES = 1000, 50000 -- these limit the search in `list_variables`
 
 local function is_users_function(value)
   return type(value) == "function" and debug.getinfo(value, "S").source:find "^@" ~= nil
 end
 
---- Returns a list with the value of each module and behaviour's file that this worker has loaded, a table
---- that maps each value to its title, and a function that adds to both. The title of dozor's own modules is
---- false. Those modules come first, so that memory that a user's file shares with dozor counts for dozor.
+--- Lists the modules and behaviour files that this worker has loaded. Returns a list of the values that these
+--- files have returned, a table that maps each value to its file's title, and a function that adds an entry
+--- to both. The title of dozor's own modules is false. Those modules come first in the list, so that memory
+--- that a user's file shares with dozor is attributed to dozor.
 local function list_files()
   local values, title_of, users = {}, {}, {}
 
@@ -47,8 +48,9 @@ local function list_files()
   return values, title_of, add
 end
 
---- Like `list_files`, but adds the functions of the users' files, and the tables in their upvalues.
---- Otherwise a module's table would count for any earlier file that refers to one of the module's functions.
+--- Like `list_files`, but also lists the functions of the users' files, and the tables in those functions'
+--- upvalues. Without these entries, a module's private table would be attributed to any earlier file that
+--- refers to one of the module's functions.
 local function list_variables()
   local values, title_of, add = list_files()
 
@@ -77,7 +79,8 @@ local function list_variables()
   return values, title_of
 end
 
---- The body of "@modules". Replies to one call with the bytes of each of this worker's files, by title.
+--- The body of the process "@modules". Replies to one call with a table that maps the title of each file on
+--- this worker to the bytes that the file keeps alive.
 function M.serve()
   local call = process.receive(10000)
   if not call then return end
@@ -93,7 +96,8 @@ function M.serve()
   process.reply(call.from, bytes)
 end
 
---- Returns the bytes that each large module or behaviour's file keeps on these workers together, by title.
+--- Returns a table that maps the title of each large module or behaviour file to the bytes that it keeps
+--- alive, summed over `workers`.
 ---@param workers integer[]
 ---@param timeout_ms number a worker that does not reply within this time is left out
 ---@return table<string, integer>

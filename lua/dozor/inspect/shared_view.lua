@@ -405,13 +405,14 @@ function M.merge_trees(replies, fold)
   return list, shared
 end
 
---- Returns "pending" if `first_missing` waits for room or a matching node, and otherwise "missing".
+--- Returns "pending" if the child `first_missing` is waiting for room or for a node that matches its `where`.
+--- Otherwise returns "missing".
 ---@param all { first_missing: { cause: any }? }
 function M.missing_status(all)
   return all.first_missing and errors.is_unmatched(all.first_missing.cause) and "pending" or "missing"
 end
 
---- Returns "3 missing" or "3 pending".
+--- Returns a text such as "3 missing" or "3 pending".
 ---@param all { first_missing: { cause: any }? }
 function M.missing_text(all, count) return text.number(count) .. " " .. M.missing_status(all) end
 

@@ -42,8 +42,9 @@ local ERROR_BYTES = 1000
 ---@field child_count integer children that the current step is waiting for
 ---@field children { path: string, status: string }[] the first of them; "lost" if one will never report
 ---@field can_retry boolean
----@field can_retry_from boolean it has failed, and can run again from one of its steps
----@field partial_batch? string its last step's name, if a retry from that step keeps its successful children
+---@field can_retry_from boolean the workflow has failed, and can run again from one of its steps
+---@field partial_batch? string the name of the last step, if a retry from that step would keep the children
+---   that have succeeded
 
 ---@class dozor.inspect.Step
 ---@field name string

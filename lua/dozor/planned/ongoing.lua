@@ -2,8 +2,8 @@
 --- progress, and which children a command has interrupted here.
 ---
 --- A command that restarts children registers with the process "@operations" of every node. That process runs
---- only while such a command does, and leaves the time of its end in a setting, so no check has to wait. A
---- node that is too slow is left out.
+--- only while such a command is running. When the process ends, it stores the time in a setting, so that a
+--- check can read the time without waiting. The command skips a node that replies too slowly.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"

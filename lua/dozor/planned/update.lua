@@ -43,7 +43,7 @@ local M = {}
 ---@field id? string
 ---@field ids? string[] instead of `id`; without either, all children that were not stopped manually
 ---@field from? string the node that the children leave
----@field to? string the node to which `id` moves, or `ids` if they are independent children
+---@field to? string the destination of the child `id`, or of the children `ids` if they are independent
 ---@field caller? dozor.Pid once this process has exited, no further independent child is stopped
 
 ---@class dozor.planned.Change
@@ -65,9 +65,10 @@ local M = {}
 ---@field old_template? boolean the child was started from an older template
 ---@field is_job? boolean a running temporary child, which either stops for good or keeps its code
 ---@field pending? string why no node can run the child
----@field weight? integer in the new spec, or 0; this field and the next are absent if both would be 0
+---@field weight? integer the weight in the new spec, or 0; `weight` and `old_weight` are nil if both would be
+---   0
 ---@field old_weight? integer
----@field selector? any with `weight`: the child's selector, or else its supervisor's
+---@field selector? any set only with `weight`: the child's selector, or else its supervisor's
 ---@field by_node? table<string, integer> for a template with `weight`: how many children each node runs
 
 ---@class dozor.planned.Visit a child that an open update has yet to start, restart or enter

@@ -76,9 +76,9 @@ end
 
 local last_scan = { groups = {}, at = -math.huge }
 
---- Returns the pids that a process group has recently had. The programs of a worker share one scan of /proc.
---- The scan is reused for only half of MEMORY_INTERVAL_MS, so it is always newer than a program's previous
---- check of max_memory_mb.
+--- Returns the pids that a recent scan of /proc has found in a process group. The programs of a worker share
+--- one scan. A scan is reused for only half of MEMORY_INTERVAL_MS, so each check of a program's max_memory_mb
+--- uses a scan that was made after the previous check.
 local function recent_members(group)
   if dozor.now() - last_scan.at >= M.MEMORY_INTERVAL_MS / 2 then
     last_scan = { groups = scan_groups(), at = dozor.now() }
@@ -101,7 +101,7 @@ local function family_of(program)
     end
   end
 
-  -- The program may have started since the scan, and any process may have exited.
+  -- The scan may be outdated: the program may have started since then, and any process may have exited.
   for _, pid in ipairs(util.append({ program.pid }, recent_members(program.pid))) do
     if not family[pid] and parent_of(pid, program.pid) then add(pid) end
   end
@@ -120,8 +120,8 @@ function M.memory_of(program, is_exact)
   return kib * 1024
 end
 
---- Returns the resident memory of the program's processes, and their CPU time, which includes that of the
---- children for which they have waited.
+--- Returns the resident memory and the CPU time of the program's processes. The CPU time includes the time of
+--- exited child processes that these processes have waited for.
 ---@return { bytes: number, seconds: number }
 function M.usage_of(program)
   local ticks, pages = 0, 0

@@ -1,9 +1,10 @@
 --- loading.lua - tells a pool whether the programs of a new member are still loading.
 ---
 --- A program without a readiness probe counts as started as soon as it runs. If the program has a protocol,
---- it counts as loaded once it has read from its input. The pool cannot ask the member about that, because
---- the member's behaviour may wrap `program` and define its own messages. The pool asks a *reporter* instead:
---- a hidden process whose name contains the pid of the process that runs the program.
+--- it counts as loaded once it has read from its input. The pool cannot ask the member whether the program
+--- has loaded, because the member's behaviour may wrap `program` and define its own messages. The pool asks a
+--- *reporter* instead. A reporter is a hidden process. Its name contains the pid of its *owner*, the process
+--- that runs the program.
 
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
@@ -14,8 +15,8 @@ local M = {}
 ---@return string
 local function reporter_name(owner) return "dozor.loading " .. tostring(owner) end
 
---- The `has_read` functions that each reporter of this worker calls, by the pid of the reporter's owner. A
---- wrapper may start any number of programs, so each set is weak.
+--- Maps the pid of each owner on this worker to the set of `has_read` functions that the owner's reporter
+--- calls. A behaviour that wraps `program` may start any number of programs, so each set is weak.
 ---@type table<dozor.Pid, table<(fun(): boolean), true>>
 local checks_of = {}
 
@@ -37,8 +38,8 @@ end
 
 --- Adds a program to the calling process's reporter, and starts the reporter if necessary. The reporter exits
 --- with the calling process.
----@param has_read fun(): boolean whether the program has read from its input. It must not wait. The
---- reporter holds it weakly, so the caller must keep a reference to it
+---@param has_read fun(): boolean returns whether the program has read from its input, and must not wait. The
+---   reporter holds this function weakly, so the caller must keep a reference to it
 function M.start_reporter(has_read)
   local owner = process.self()
   if not checks_of[owner] then
@@ -48,7 +49,7 @@ function M.start_reporter(has_read)
   checks_of[owner][has_read] = true
 end
 
---- Returns the reporters of `member`, and of the processes that it is linked to or monitors. Waits.
+--- Returns the reporters of `member`, and of the processes that `member` is linked to or monitors. Waits.
 ---@param member dozor.Pid
 ---@return dozor.Pid[]
 function M.reporters_of(member)
@@ -64,7 +65,8 @@ function M.reporters_of(member)
   return reporters
 end
 
---- True if one of these programs is running, and has not read from its input yet. Waits.
+--- Asks the reporters, and returns true if one of their programs is running but has not read from its input
+--- yet. Waits.
 ---@param reporters dozor.Pid[]
 ---@return boolean
 function M.is_any_loading(reporters)

@@ -1,7 +1,7 @@
 --- usage.lua - lists this node's programs, with their CPU time and memory. /proc is read only on request.
 ---
---- The list is a gauge that is never exported, and whose values are the programs' OS pids. Any worker can
---- therefore read the list without waiting for another.
+--- The list is stored as a gauge that is never exported, and whose values are the programs' OS pids. Metrics
+--- are shared by all workers, so any worker can read the list without waiting for another worker.
 
 local core = require "dozor.core"
 local program_family = require "dozor.program.family"
@@ -13,7 +13,8 @@ local M = {}
 local LIST = "dozor_programs"
 local TURN_MS = 5 -- after reading /proc for this long, a request lets the worker's other processes run
 
---- Lists the calling process's program until that process ends, even if it is killed.
+--- Adds the calling process's program to the list. The entry is removed when that process ends, even if the
+--- process is killed.
 ---@param program { pid: integer }
 function M.add(program)
   local list = metrics.define("gauge", LIST, { labels = { "pid", "child" }, max_series = 10000 })
@@ -55,8 +56,8 @@ function M.measure(unit)
   return found
 end
 
---- Replaces the gauge that lists the programs, in `all`, with metrics for the usage of the programs that are
---- supervised children. May wait.
+--- Removes the gauge that lists the programs from `all`. In its place, adds metrics for the CPU time and
+--- memory of each program that is a supervised child. May wait.
 ---@param all dozor.inspect.Metric[]
 function M.export(all)
   local list = take_list(all)

@@ -1,5 +1,6 @@
---- forecast.lua - predicts what a reload's weights will do: which new children find no room, and which nodes
---- end up above their capacity. It is only a prediction, because no selector runs.
+--- forecast.lua - predicts the effect of the weights in a reloaded config: which new children will find no
+--- room, and which nodes will end up above their capacity. The actual result may differ, because the
+--- prediction runs no selector.
 
 local expected_nodes = require "dozor.routing.expected_nodes"
 local loads = require "dozor.inspect.loads"
@@ -10,8 +11,8 @@ local M = {}
 
 local ABOVE = "%s will carry %s of %s, because a new weight moves no child"
 
---- Applies the change in the weight of a running child to the room of its node. For a template, applies the
---- change to every node that runs the template's children.
+--- Adjusts a node's free room for a running child whose weight changes. If the change concerns a template,
+--- adjusts the room of every node that runs children of that template.
 ---@param nodes table<string, dozor.inspect.Load>
 ---@param change dozor.planned.Change
 ---@param leaves? boolean the child gives up its room
@@ -22,8 +23,8 @@ local function count_running(nodes, change, leaves)
   end
 end
 
---- Counts a child on its current node if it fits there, and otherwise on the allowed node with the most room.
---- Returns why the child will be pending if it does not fit.
+--- Assigns a child to its current node if the child fits there, and otherwise to the allowed node with the
+--- most room. If the child does not fit, returns the reason why it will be pending.
 ---@param nodes dozor.inspect.Load[]
 ---@param change dozor.planned.Change
 ---@return string?
@@ -62,7 +63,8 @@ function M.predict(steps)
     count_running(by_id, change, change.action == "stop" or gives_up_room[change])
   end
 
-  -- Each node of a shared supervisor reports the same start.
+  -- Every node of a shared supervisor reports the same start, so the changes are grouped by path, and each
+  -- child is placed only once.
   local function path_if_placed(change)
     return (change.action == "start" or gives_up_room[change])
       and change.weight > 0

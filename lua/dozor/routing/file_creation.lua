@@ -1,6 +1,6 @@
---- file_creation.lua - asks the other nodes before this one creates the cluster's SQLite file.
---- store/one_file.lua has the rules. Only the process "$home" (home_process.lua) calls `probe` and `claim`,
---- which wait for the peers.
+--- file_creation.lua - asks the other nodes before this node creates the cluster's SQLite file.
+--- store/one_file.lua has the rules. `probe` and `claim` wait for the peers, and only the process "$home"
+--- (home_process.lua) calls them.
 
 local core = require "dozor.core"
 local expected_nodes = require "dozor.routing.expected_nodes"
@@ -15,7 +15,9 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 M.RETRY_MS = 200 -- the peers are asked at most this often, however many children wait for the file
-local LONGEST_ROUND_MS = 4000 -- below the default `start_timeout_ms`, because other questions wait meanwhile
+-- Other questions to "$home" wait while the peers are being asked, so this limit is below the default
+-- `start_timeout_ms`.
+local LONGEST_ROUND_MS = 4000
 local POLL_MS = 20
 local RACE_ATTEMPTS = 10
 local RACE_PAUSE_MS = 40 -- the range of the random pause grows by this much with each attempt
@@ -23,14 +25,14 @@ local RACE_PAUSE_MS = 40 -- the range of the random pause grows by this much wit
 local round_ms = peer_stores.PATIENCE_MS -- how long `ask_peers` waits
 local recent = {} ---@type table<string, { objection: dozor.store.Objection, at: number }> by root
 
---- Asks all connected peers, and returns why this node must not create the file.
+--- Asks all connected peers. Returns the reason why this node must not create the file, or nil if it may.
 ---@param question dozor.routing.FileQuestion
 ---@return dozor.store.Objection?
 local function ask_peers(question)
   local peers, arrived = peer_stores.connected_peers(), {}
   local function ask(node) arrived[node] = peer_stores.facts_of(node, question) end
 
-  -- A peer that is merely slow must get its answer through in a later round.
+  -- After a timeout, later rounds wait longer, so that a peer that is merely slow can answer in time.
   local is_complete = tasks.each(peers, ask, nil, round_ms)
   if not is_complete then round_ms = LONGEST_ROUND_MS end
 
@@ -42,12 +44,13 @@ local function ask_peers(question)
 
   local holder = objection and objection.holder
   if holder and answers[holder].has_file then peer_stores.note_holder(holder) end
-  if not one_file.is_here() then return objection end -- a node of this folder may have created it meanwhile
+  -- A node that shares this folder may have created the file meanwhile.
+  if not one_file.is_here() then return objection end
 end
 
 local function report(objection)
   if not one_file.note_obstacle(objection.cause) then return end
-  -- The child may run on the node that has the file.
+  -- No warning is needed if the child can run on the node that has the file.
   if objection.holder and not peer_stores.postgres_peers[objection.holder] then return end
   log.warn("this node cannot save state", { cause = objection.cause })
 end
@@ -59,7 +62,7 @@ function M.is_connecting()
   return is_early and #peer_stores.connected_peers() + 1 < expected_nodes.count()
 end
 
---- Returns why this node could not create the file now, and changes nothing.
+--- Returns the reason why this node could not create the file at the moment, or nil. Changes nothing.
 ---@param root string the path of the root supervisor that needs the file
 ---@return dozor.store.Objection?
 function M.probe(root)
@@ -79,8 +82,8 @@ function M.probe(root)
   return objection
 end
 
---- The peers remember a node that has asked to create the file, and wait for it from then on. This node
---- therefore asks only after a probe has found no objection.
+--- When a node asks to create the file, the peers remember that node, and from then on create no file without
+--- its answer. This node therefore asks only after a probe has found no objection.
 local function try_to_create(root)
   local objection = M.probe(root)
   if objection or not one_file.obstacle() then return objection end
@@ -90,7 +93,7 @@ local function try_to_create(root)
   return objection
 end
 
---- Sleeps before another attempt, but only until a node of this folder has created the file.
+--- Sleeps before another attempt. Returns early if a node that shares this folder has created the file.
 ---@param time_ms number
 function M.pause_for_file(time_ms)
   local deadline = core.now() + time_ms
@@ -99,7 +102,7 @@ function M.pause_for_file(time_ms)
   until core.now() >= deadline or one_file.is_here()
 end
 
---- Makes this node's folder the one with the file, if no node objects, and then tells the peers.
+--- If no node objects, chooses this node's folder as the location of the cluster's file, and tells the peers.
 ---@param root string the path of the root supervisor that needs the file
 ---@return dozor.store.Objection?
 function M.claim(root)

@@ -1,15 +1,18 @@
---- occupancy.lua - how full a worker's router is: which messages it accepts, and when its senders pause.
+--- occupancy.lua - tracks how full a worker's router is, and decides which messages the router accepts and
+--- when senders must pause.
 ---
 --- A route is either *working* or *stuck*. Senders pause while the working routes fill more than half of the
---- room that the stuck routes have left. A route becomes stuck when it has delivered nothing for
---- `core.stuck_ms`, and either its child has failed to start, or no other route's backlog has moved in that
---- time. No sender pauses for a stuck route.
+--- room that the stuck routes do not use. No sender pauses for a stuck route. A route becomes stuck when both
+--- of these conditions hold:
+---   - The route has delivered nothing for `core.stuck_ms`.
+---   - The route's child has failed to start, or no other route's backlog has moved in that time.
 ---
 --- Stuck routes may use the room up to LIMIT. A reserve above that limit is only for working routes, so the
 --- backlog of one child does not cause the messages for other children to be dropped.
 ---
 --- A message that has come back from an exited process is always accepted, and takes no room from new
---- messages. Each such message was in a mailbox before, so the mailboxes' limits bound their total size.
+--- messages. Each such message was in a mailbox before, so the mailbox limits bound the total size of these
+--- messages.
 
 local core = require "dozor.core"
 local progress = require "dozor.routing.progress"
@@ -31,18 +34,18 @@ M.MAX_RESOLVING = 100000
 local SMALLEST_MESSAGE = math.max(math.floor(LIMIT / MAX_MESSAGES), 256)
 local RESOLVING_SIZE = math.floor((LIMIT + RESERVE) / M.MAX_RESOLVING)
 
--- A delivery counts as the progress of a backlog only if its route has taken room for this long. A message
--- that only passes through the router does not show that a backlog is moving.
+-- A delivery counts as progress of a backlog only if the route has been using room for at least this long. A
+-- message that only passes through the router does not show that a backlog is moving.
 local BACKLOG_AGE_MS = 1000
--- Concurrent starts advance in step, so even the first of many starts ends late. The backlogs get this much
--- more time for each start before they count as stuck.
+-- Concurrent starts take turns, so even the first of many starts finishes late. For each start that is under
+-- way, the backlogs therefore get this much extra time before they count as stuck.
 local MS_PER_START = 0.3
 
 --- The fields of a route that this module owns. They are nil or 0 while the route takes no room.
 ---@class dozor.routing.Occupant
 ---@field size? number the bytes of its messages, plus RESOLVING_SIZE while it is being resolved
----@field returned_size? number the part of `size` that has come back
----@field moved_at? number the time of its last delivery, if the queues were more than half full then
+---@field returned_size? number the part of `size` that is for messages that came back from an exited process
+---@field moved_at? number the time of the route's last delivery while the queues were more than half full
 ---@field since? number the time of `core.now` at which the route began to take room
 ---@field is_stuck? true
 
@@ -67,7 +70,7 @@ local function resize(route, change)
   end
 end
 
---- Counts a message that joins a route's queues, or leaves them.
+--- Updates the totals for a message that joins a route's queues (`sign` is 1) or leaves them (`sign` is -1).
 ---@param route dozor.routing.Occupant
 ---@param message { bytes: string, pid?: dozor.Pid } only a message that has come back has a `pid`
 ---@param sign 1|-1
@@ -82,7 +85,7 @@ function M.count_message(route, message, sign)
   end
 end
 
---- Counts a route that begins to be resolved, or ends that state.
+--- Updates the totals when the resolution of a route begins (`sign` is 1) or ends (`sign` is -1).
 ---@param route dozor.routing.Occupant
 ---@param sign 1|-1
 function M.count_resolving(route, sign) resize(route, sign * RESOLVING_SIZE) end
@@ -105,7 +108,7 @@ function M.note_delivery(route)
   if route.moved_at - route.since >= BACKLOG_AGE_MS then moved_count = moved_count + 1 end
 end
 
---- True if messages are using the reserve, which a stuck route must then give back.
+--- True if the queued messages exceed LIMIT, and so use the reserve. A stuck route must then drop messages.
 ---@return boolean
 function M.is_over_limit() return total - returned > LIMIT end
 
@@ -116,12 +119,12 @@ function M.admits(route)
   if total - returned < LIMIT then return true end
   if route and route.is_stuck then return false end
 
-  -- A sender that cannot pause must not fill the reserve for one address.
+  -- Some senders cannot pause, so the messages for a single address must be kept from filling the reserve.
   local own_size = route and (route.size or 0) - (route.returned_size or 0) or 0
   return total - returned < LIMIT + RESERVE and own_size < RESERVE * 7 / 8
 end
 
---- Returns how much of their room the working routes fill, from 0 to about 1.
+--- Returns the fraction of the available room that the working routes fill, from 0 to about 1.
 ---@return number
 function M.fill()
   local left = math.max(LIMIT + RESERVE - stuck, RESERVE)
@@ -132,8 +135,8 @@ end
 --- room. The router must then call this function regularly, and look for routes that have become stuck.
 ---
 --- A pausing sender adds a message whenever `length` has fallen, so `length` leaves out the messages that
---- have come back. If senders replaced those messages too, each crash of a receiver would leave the queues
---- fuller by a whole mailbox.
+--- have come back from an exited process. If `length` included them, senders would add a new message for each
+--- of them that is delivered. Each crash of a receiver would then leave the queues fuller by a whole mailbox.
 ---@param resolving integer the routes that are being resolved
 ---@return boolean
 function M.report(resolving)

@@ -23,15 +23,17 @@ M.PATIENCE_MS = 1000 -- how long a reply may wait for a frozen peer, or for the 
 
 --- The call to "@file_facts", which replies with a dozor.store.FileFacts.
 ---@class dozor.routing.FileQuestion
----@field creator? string this node will create the file, unless a node objects
+---@field creator? string the asking node, which will create the file unless a node objects
 ---@field root? string the path of the root supervisor that needs the file
----@field holder? string this node has the file
+---@field holder? string the asking node, if it announces that it has the file
 ---@field store_id? string with `holder`, the id of that file
----@field user? string asks whether this node has opened the same file
+---@field user? string a node's id; asks whether that node has opened the same file as the replying node
 
---- The nodes that used PostgreSQL when they last connected. A lost peer cannot be asked.
+--- The nodes that used PostgreSQL when they last connected. They are remembered because a lost peer cannot be
+--- asked.
 M.postgres_peers = {} ---@type table<string, true>
-M.is_file_in_use = false -- this node has told some node that its file is the home
+-- True once this node has told some node that this node's file is the home (durable/home.lua).
+M.is_file_in_use = false
 
 ---@return string[] nodes
 function M.connected_peers()
@@ -56,8 +58,8 @@ function M.facts_of(node, question)
   return ok and facts or nil
 end
 
---- Notes that a node has the file. An earlier note stays, unless its node has lost the file or left the
---- config.
+--- Notes that `node` has the file. If another node is already noted as having the file, that note is replaced
+--- only if the other node has lost the file or left the config.
 ---@param node string
 function M.note_holder(node)
   local noted = one_file.holders()[1]
@@ -72,8 +74,9 @@ function M.note_holder(node)
   one_file.set_holders { node }
 end
 
---- Whether another node has opened this node's file. Only the list of the file's users proves that. Two
---- containers can have different files at one path, and the copies of a project have the same store id.
+--- True if `node` has opened this node's file. Only the list of the file's users can prove that. Equal paths
+--- are no proof, because two containers can have different files at one path. Equal store ids are no proof
+--- either, because the copies of a project have the same store id.
 ---@param node string
 ---@return boolean?
 function M.uses_own_file(node)
@@ -83,7 +86,8 @@ function M.uses_own_file(node)
   return is_user
 end
 
---- Logs an error if a peer's file is not this node's. A copy has the same id, and is not recognised.
+--- Logs an error if a peer's file has a different store id than this node's file. A copy of the file has the
+--- same id, so it causes no error.
 local function compare_files(peer, store_id)
   local own_id = one_file.is_here() and one_file.store_id()
   if not own_id or own_id == store_id then return end
@@ -102,7 +106,9 @@ local function own_facts(question)
   if question.store_id then compare_files(question.holder, question.store_id) end
   if question.creator and not one_file.is_here() then one_file.note_asker(question.creator) end
 
-  local is_creating = one_file.is_creating() -- read first, because it ends after the file is here
+  -- When this node creates the file, `is_creating` turns false only after `is_here` has turned true. Read
+  -- `is_creating` first, so that at least one of the two is seen to be true.
+  local is_creating = one_file.is_creating()
   if one_file.is_here() then
     return { has_file = true, is_user = question.user and M.uses_own_file(question.user) }
   end
@@ -121,7 +127,8 @@ function M.report_file()
   if call then process.reply(call.from, (descriptors.retry("the store's notes", own_facts, call.message))) end
 end
 
---- The body of the process "@uses_postgres", which replies to one call. Only a node of 1.2 starts it.
+--- The body of the process "@uses_postgres", which replies to one call. Only a peer that runs dozor 1.2
+--- starts this process.
 function M.report_postgres()
   local call = process.receive(10000)
   if call then process.reply(call.from, location.url() ~= nil) end
@@ -137,8 +144,9 @@ end
 
 local function has_file() return one_file.APPLIES and one_file.is_here() end
 
---- Tells a peer that the file is here, and notes whether it uses PostgreSQL. Such a peer starts any child, so
---- this node then takes a lease in a file that is in use, and the peer gets none.
+--- If this node has the file, tells the peer so. Also notes whether the peer uses PostgreSQL. A peer on
+--- PostgreSQL would start any child. If the file is in use, this node therefore takes a lease in the file, so
+--- that the peer gets no lease.
 local function greet(node)
   local facts =
     M.facts_of(node, has_file() and { holder = core.node(), store_id = one_file.store_id() } or {})
@@ -150,11 +158,11 @@ local function greet(node)
   local text = "a peer uses PostgreSQL, but this node has an SQLite store; give all nodes the same store, "
     .. "and first merge this node's saved state into it"
   log.warn(text, { peer_node = node })
-  -- After a timeout, the coordinator keeps trying.
+  -- A timeout can be ignored, because the coordinator keeps trying to take the lease.
   if M.is_file_in_use then pcall(coordinator.call, "hold_lease", nil, M.PATIENCE_MS) end
 end
 
---- Whether the peers have been told that the file is here.
+--- True if the peers have been told that this node has the file.
 ---@return boolean?
 function M.is_announced() return runtime_settings.get "is_file_announced" end
 

@@ -1,11 +1,11 @@
---- progress.lua - decides whether to keep waiting for the reader of a queue. The time limits are those for a
---- mailbox, which core/cluster/busy.h explains.
+--- progress.lua - decides whether a writer should keep waiting for the reader of a queue. The time limits are
+--- the same as for a mailbox; core/cluster/busy.h explains them.
 
 local core = require "dozor.core"
 
 local M = {}
 
---- The observed progress of one reader. A new one is an empty table.
+--- The observed progress of one reader. Use an empty table as the initial value.
 ---@class dozor.routing.Progress
 ---@field position? number
 ---@field moved_at? number the time of `core.now` at which `position` was first seen

@@ -42,7 +42,8 @@ end
 ---@return boolean
 function M.is_unmatched(cause) return type(cause) == "table" and cause.unmatched == true end
 
---- If the cause of a failed placement is that a node has no room for the child, returns the child's weight.
+--- Returns the child's weight if `cause` says that a placement has failed for lack of room, and otherwise
+--- nil.
 ---@param cause any
 ---@return integer?
 function M.unplaced_weight(cause)

@@ -220,8 +220,8 @@ local function guard_stream_state(operation, fn)
   end
 end
 
--- These functions of luv change or identify the calling OS thread. `getrusage_thread` needs a later libuv
--- than 1.44.
+-- These functions of luv change or identify the calling OS thread. `getrusage_thread` exists only in versions
+-- of libuv after 1.44.
 local CONCERNS_THREAD = util.set_of { "os_setpriority", "thread_self", "getrusage_thread" }
 
 --- Wraps a luv function, so that its callbacks and the handle that it creates belong to the calling process.

@@ -66,7 +66,7 @@ local function key_of(metric, labels)
   return key
 end
 
----@param may_end? boolean the series that is set may be removed when the running child's process ends
+---@param may_end? boolean if true, the series may be removed when the calling child's process ends
 local function update(metric, labels, change, number, may_end)
   return metric_update(metric.handle, key_of(metric, labels), change, number, may_end)
 end
@@ -101,7 +101,7 @@ end
 function Gauge:set(value, labels)
   check_finite("value", value)
   -- The top level of a file runs in whichever child first needs the file. A value that is set there does not
-  -- describe that child, and so must not end with it.
+  -- describe that child, so the series must not be removed when that child ends.
   update(self, labels, SET, value, self.labels[1] ~= nil and not loading.is_in_file())
 end
 

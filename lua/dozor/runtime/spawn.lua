@@ -75,7 +75,8 @@ function M.hidden(what, args, opts)
   return (M.start(what, args, opts, opts.timeout_ms or 5000, true))
 end
 
---- `helpers` waits once for this many starts, which limits the processes that exist but have not run yet.
+--- `helpers` starts processes in batches of this size, and waits after each batch. That limits the number of
+--- processes that exist but have not run yet.
 local HELPERS_AT_ONCE = 64
 
 --- Runs `fn` in `count` internal processes on this worker, and returns their pids. Only the last start of

@@ -36,7 +36,7 @@ end
 
 --- Raises `bad_argument` for a field of a query or an index that is not among the saved fields.
 ---@param argument string
----@param field string the first name of the field
+---@param field string the first component of the field's name
 ---@param saved string[]
 function M.fail_unsaved(argument, field, saved)
   local expected = "one of the durable fields: " .. table.concat(saved, ", ")
@@ -86,7 +86,7 @@ function M.check_history(argument, options)
   end
 end
 
---- Raises `bad_argument` unless the behaviour may have its `checkpoint_ms`.
+--- Raises `bad_argument` if the behaviour's `checkpoint_ms` is invalid, or is not allowed for this behaviour.
 local function check_checkpoints(argument, behavior)
   local period_ms = behavior.checkpoint_ms
   if not util.is_integer(period_ms, 1, MAX_CHECKPOINT_MS) then
@@ -113,7 +113,7 @@ function M.check(what, behavior)
   end
 
   if type(behavior.checkpoint_ms) == "number" then check_checkpoints(what .. ": checkpoint_ms", behavior) end
-  local is_entity = behavior[behaviors.ENTITY] ~= nil -- which may have no saved field
+  local is_entity = behavior[behaviors.ENTITY] ~= nil -- an entity need not have any saved field
   if not is_entity and behavior.durable ~= true and not is_list_of_names(behavior.durable) then
     fail_wrong_type("durable", "true or a list of the state's fields")
   end

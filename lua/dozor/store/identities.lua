@@ -18,16 +18,18 @@ local metatable_of, is_custom = debug.getmetatable, metatables.is_custom
 ---@alias dozor.store.Class string|table
 
 ---@class dozor.store.Identities
----@field digest integer of the data, which an older dozor may change while it keeps this description
+---@field digest integer the digest of the data that this table describes. An older version of dozor may
+---   change the data but keep this table
 ---@field classes dozor.store.Class[]
----@field self_indexed? (integer[]|false)[] for each of `classes`, its note from self_index.lua. Another
----   process may run a constructor at any time, so a difference in this field is not a change of the state
+---@field self_indexed? (integer[]|false)[] the note from self_index.lua for each entry of `classes`. Another
+---   process may change a note at any time by running a constructor, so a difference in this field does not
+---   count as a change of the state
 ---@field marks integer[] pairs of a position and an index of `classes`, or minus the table's first position
 
 --- The class of each metatable that stands in for a missing or a protected one. The next save keeps it.
 local stand_ins = setmetatable({}, { __mode = "k" })
 
---- The note from self_index.lua for each of those stand-ins, which the next save also keeps.
+--- The note from self_index.lua for each metatable in `stand_ins`. The next save keeps this note too.
 local stand_in_notes = setmetatable({}, { __mode = "k" })
 
 -- --------------------------------------------------------------------------------------------------- walk --

@@ -1,25 +1,26 @@
---- old_digests.lua - recognises the digests that 1.2.0 and earlier have saved of values with pids or refs.
+--- old_digests.lua - recognises digests that were saved by dozor 1.2.0 or earlier, for values that contain
+--- pids or refs.
 ---
 --- Those versions hashed a pid or a ref as a plain string if they did not know its host. The store does not
---- say which hosts they knew, so the possibilities are tried. Call this module only after the usual digest
---- has not matched.
+--- say which hosts they knew, so this module tries the possible sets of hosts. Call this module only after
+--- the usual digest has not matched.
 
 local core = require "dozor.core"
 local util = require "dozor.runtime.util"
 
 local M = {}
 
-local MAX_SETS = 512 -- every set of 9 hosts, or every pair among 31
+local MAX_SETS = 512 -- enough for all subsets of 9 hosts, or for all subsets of up to two among 31 hosts
 
--- The cost of one search has a limit. A state of up to 128 KiB gets all the sets, and one of 1 MiB gets 64.
--- A client chooses a message that conflicts with a request id, and can repeat it, so the search for a message
--- has a lower limit.
+-- These limits bound the bytes that one search hashes. For a state of up to 128 KiB, all MAX_SETS sets are
+-- tried; for a state of 1 MiB, only 64 are. The limit for a message is lower, because a client can cause that
+-- search at will, by repeatedly sending a message that conflicts with a request id.
 local STATE_SEARCH_BYTES, MESSAGE_SEARCH_BYTES = 64 * 1024 * 1024, 2 * 1024 * 1024
 local BYTES_PER_VALUE = 4
 
 --- Adds the hosts of a value's pids and refs to the set `hosts`. Returns the value's approximate packed size,
 --- in bytes.
----@param value any which the encoder has accepted, so it has no cycle
+---@param value any a value that the encoder has accepted, and that therefore has no cycle
 ---@param hosts table<string, true>
 ---@return integer bytes
 local function add_hosts(value, hosts)
@@ -37,14 +38,16 @@ local function add_hosts(value, hosts)
   return bytes
 end
 
---- Returns the first `limit` subsets of the hosts, ordered by size. Each is the concatenation of its hosts.
+--- Returns the `limit` smallest subsets of `hosts`, ordered by size. Each subset is represented as a string
+--- that concatenates its hosts.
 ---@param hosts string[]
 ---@param limit number
 ---@return string[]
 local function smallest_sets(hosts, limit)
   local sets, last_indexes = { "" }, { 0 }
 
-  -- Each set is extended with every host after its last one. The loop also visits the sets that it appends.
+  -- Each set is extended in turn with each host that follows the set's last host in `hosts`. The loop also
+  -- visits the sets that it appends.
   for at, set in ipairs(sets) do
     for i = last_indexes[at] + 1, #hosts do
       if #sets >= limit then return sets end
@@ -67,8 +70,8 @@ end
 --- Whether an earlier version may have saved this digest for the value.
 ---@param digest? integer
 ---@param value any
----@param digest_of? fun(known_hosts: dozor.core.KnownHosts): integer for a state or a workflow's step;
---- the default is the `core.digest` of a message
+---@param digest_of? fun(known_hosts: dozor.core.KnownHosts): integer computes the digest of a state or of a
+---   workflow's step. By default, `value` is treated as a message, and is hashed with `core.digest`
 ---@return boolean
 function M.matches(digest, value, digest_of)
   local hosts = {}
@@ -77,7 +80,8 @@ function M.matches(digest, value, digest_of)
   local search_bytes = digest_of and STATE_SEARCH_BYTES or MESSAGE_SEARCH_BYTES
   digest_of = digest_of or function(known_hosts) return core.digest(value, false, known_hosts) end
 
-  -- During a rolling update, the older node usually knew the same hosts as this one.
+  -- First try the hosts that this node knows, because during a rolling update the older node usually knew the
+  -- same hosts.
   if digest_of(true) == digest then return true end
 
   local limit = math.min(MAX_SETS, search_bytes / bytes)

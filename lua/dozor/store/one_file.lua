@@ -1,14 +1,15 @@
---- one_file.lua - the rules by which a cluster of `dozor up` has at most one SQLite file. A node opens its
---- file only if the file has records and is not another machine's copy, or if all nodes that it knows have
---- agreed. A node of any other folder never opens a store. routing/file_creation.lua carries the questions
---- between the nodes.
+--- one_file.lua - the rules that give a cluster of `dozor up` at most one SQLite file. A node opens the file
+--- in its folder in only two cases: the file has records and is not a copy of another machine's file, or all
+--- nodes that the node knows have agreed. Nodes in other folders never open a store.
+--- routing/file_creation.lua carries the questions between the nodes.
 ---
 --- A folder remembers what it knows in notes beside NAME.db:
----   NAME.db.here       the file is the cluster's, even if it is empty or does not exist yet. It also has
----                      "by NODE" for each node that has opened it, and "as INODE BIRTH_TIME" for the file.
----   NAME.db.elsewhere  the node that has been seen to have the file, and then the others of its folder
----   NAME.db.asked      the nodes that have asked to create the file. One may have done so, and then have
----                      crashed before it could tell anybody, so no file is created without their answers.
+---   NAME.db.here       says that the file is the cluster's, even if the file is empty or does not exist yet.
+---                      The note also has a line "by NODE" for each node that has opened the file, and a
+---                      line "as INODE BIRTH_TIME" that identifies the file.
+---   NAME.db.elsewhere  lists the node that was seen to have the file, then the other nodes of its folder.
+---   NAME.db.asked      lists the nodes that have asked to create the file. Such a node may have created it
+---                      and crashed before telling anybody, so no file is created until they have answered.
 ---
 --- Functions that read or write a note wait while the node has no free descriptor.
 
@@ -145,16 +146,17 @@ end
 
 local function host_of(node) return node:match "@(.*):" end
 
---- Returns the note's line that identifies the file, or nil if there is no file. Every machine that mounts a
---- volume gets the same line, but a copy of the file gives a different line.
+--- Returns the line that identifies the file in NAME.db.here, or nil if there is no file. All machines that
+--- mount the file's volume compute the same line, but a copy of the file gives a different line.
 local function identity_line()
   local stat = require("luv").fs_stat(path_of "")
   return stat and ("as %.0f %d.%09d\n"):format(stat.ino, stat.birthtime.sec, stat.birthtime.nsec)
 end
 
---- Whether the file may be a copy of one that has changed since: only listed nodes of other machines have
---- opened it, and nothing shows that they have opened this very file. This node then asks as if it had no
---- file. Raises `overloaded` if no descriptor is free.
+--- True if the file may be an outdated copy of another machine's file. That is so if every node that the note
+--- names as an opener is a listed node on another machine, and nothing shows that those nodes opened this
+--- file rather than its original. This node then asks its peers for the cluster's file, as if it had no file.
+--- Raises `overloaded` if no descriptor is free.
 ---@param note string the text of NAME.db.here
 local function may_be_copy(note)
   local identity = identity_line()
@@ -164,7 +166,8 @@ local function may_be_copy(note)
   for node in note:gmatch "%f[^\n%z]by (%S+)" do
     if host_of(node) == host_of(layout().id) or not M.is_known(node) then return false end
 
-    -- Some shared file systems give each machine its own inode numbers.
+    -- Some shared file systems give each machine its own inode numbers, so a different identity line does not
+    -- prove that the file is a copy. Check the list of the file's users too.
     local is_user, err = users.includes(path_of "", node)
     descriptors.check(err)
     if is_user then return false end

@@ -1,17 +1,19 @@
 --- self_index.lua - restores the `__index` that a constructor gives its class.
 ---
---- Many constructors run `self.__index = self`. In a new Lua state none of them has run yet, so a restored
+--- Many constructors run `self.__index = self`. In a new Lua state, no constructor has run yet, so a restored
 --- object would lack its methods and its defaults. A record therefore notes which metatables were their own
---- `__index`. That cannot be guessed, because the metatable of a set has no `__index` on purpose.
+--- `__index`. Setting every missing `__index` would be wrong, because some metatables, such as that of a set,
+--- have no `__index` on purpose.
 ---
---- A *note* lists the depths of those metatables, in the chain that Lua follows to look up a missing field.
---- The object's own metatable is at depth 1, and its class's metatable is at depth 2.
+--- To look up a missing field, Lua follows a chain of metatables. The object's own metatable is at depth 1 in
+--- that chain, and the metatable of the object's class is at depth 2. A *note* lists the depths of the
+--- metatables that were their own `__index`.
 
 local M = {}
 
 local MAX_DEPTH = 32 -- metatables may form a cycle
 
---- Returns the metatable that a look-up uses after this one.
+--- Returns the metatable that follows `metatable` in the chain of look-ups, or nil.
 ---@param metatable table
 ---@return table?
 local function next_metatable(metatable)
@@ -20,7 +22,7 @@ local function next_metatable(metatable)
   if not rawequal(found, metatable) then return found end
 end
 
---- Returns the note for an object's metatable, or nil if it needs none.
+--- Returns the note for an object's metatable, or nil if no metatable in the chain is its own `__index`.
 ---@param metatable table
 ---@return integer[]?
 function M.note(metatable)
@@ -34,7 +36,8 @@ function M.note(metatable)
   return depths[1] and depths or nil
 end
 
---- Makes each metatable in the note its own `__index`, unless the code has given it one.
+--- Sets the `__index` of each metatable that the note lists to that metatable itself, unless the metatable
+--- already has an `__index`.
 ---@param metatable table
 ---@param note integer[]
 function M.restore(metatable, note)

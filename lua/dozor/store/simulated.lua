@@ -142,9 +142,10 @@ local function replace_leases(records, old, new)
   end
 end
 
---- Opens the host's view of the store, which its agents share. The file is a log of the batches that change
---- records, each with the leases of that moment and its writer's reserve of tokens, and every host replays
---- it. The log is flushed when SQLite's would be, so a power cut can lose claims and releases.
+--- Opens the host's view of the store, which the host's agents share. The store's file is a log of the
+--- batches that change records, and every host replays that log. Each entry also has the leases at the time
+--- of the batch, and the writer's reserve of tokens. The log is flushed only when SQLite would flush, so a
+--- power cut can lose claims and releases.
 local function open_database()
   local records, leases, check = sqlite.open_in_memory("simulated", core.store_flush), {}, queue_check.new()
   local token, reserve_end -- this host's reserve; see sqlite/engine.lua

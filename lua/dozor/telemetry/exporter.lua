@@ -1,6 +1,7 @@
 --- exporter.lua - the process that sends a host's spans to an OpenTelemetry collector, over OTLP/HTTP with
 --- Protocol Buffers (otlp.lua). core/proc/tracer.c encodes and queues the spans, and reads the sampler's
---- settings. The variables and the retries follow OpenTelemetry's specification of the OTLP exporter.
+--- settings. The environment variables and the retries follow OpenTelemetry's specification of the OTLP
+--- exporter.
 
 local calendar = require "dozor.durable.calendar"
 local core = require "dozor.core"

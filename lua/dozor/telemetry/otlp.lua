@@ -32,7 +32,8 @@ end
 local VARINT, LENGTH_DELIMITED = 0, 2
 local FIXED_BYTES = { [1] = 8, [5] = 4 } -- by wire type
 
---- Returns the last value of each field of a message, by its tag. Raises if the message is malformed.
+--- Decodes a message into a table that maps each field's tag to the field's last value. Raises if the message
+--- is malformed.
 local function decode(bytes)
   local values, at = {}, 1
 

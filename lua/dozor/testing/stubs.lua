@@ -28,7 +28,8 @@ local CANNOT_WAIT = "a call of a stub waits for the test, which is not possible 
 
 local function pack(...) return { n = select("#", ...), ... } end
 
---- Describes a value for another Lua state. Plain data is copied. Anything else is an index into `held`.
+--- Describes a value for another Lua state. Plain data is copied. Any other value is represented by its index
+--- in `held`.
 ---@class dozor.testing.Shape
 ---@field value? any a value without functions
 ---@field fn? integer the index of a function
@@ -77,9 +78,9 @@ local function export(value, numbers)
   return shape
 end
 
---- Wraps a stub's `init`. The wrapper stores the state in `held`, and returns the state's index there. If it
---- returned the state, the process would get a copy, and the changes that the other callbacks make would be
---- lost.
+--- Wraps a stub's `init`. The wrapper stores the state in `held`, and returns the state's index in `held`. If
+--- the wrapper returned the state itself, the process would get a copy, and the changes that the other
+--- callbacks make would be lost.
 local function holding_state(init)
   return function(...)
     local state = init(...)
@@ -224,9 +225,9 @@ local function replace_behavior(name)
   if type(behavior) == "table" then patch(behavior, name, util.merge({}, behavior)) end
 end
 
---- Replaces a whole C behaviour with a stub, even if the behaviour's plug-in is loaded later. A process's
---- state is only a proxy. When the proxy is passed to one of the stub's callbacks, the callback receives the
---- state that the stub's `init` has returned.
+--- Replaces a whole C behaviour with a stub, even if the behaviour's plug-in is loaded later. Each process of
+--- the behaviour holds only a proxy for its state. When the process passes that proxy to one of the stub's
+--- callbacks, the callback receives the real state, which the stub's `init` has returned.
 local function replace_c_behavior(name, init)
   local function set(stub)
     binding.c_stubs[name] = stub

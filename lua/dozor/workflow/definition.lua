@@ -305,7 +305,8 @@ local function read_history(definition, history)
   definition.redact = history.redact
 end
 
---- store/durable_options.lua checks everything else about the indexes.
+--- Checks the indexes against the rules that are specific to workflows. store/durable_options.lua checks
+--- everything else about them.
 local function check_indexes(indexes)
   if type(indexes) ~= "table" then return end
   for _, names in pairs(indexes) do

@@ -449,9 +449,9 @@ local function unknown_step(journal, name)
   }
 end
 
---- Returns the error for a retry that must choose what happens to the signals that the failed run has taken.
---- The option `signals` has no default, because a payment must count again, but an approval may be meant only
---- for the old results.
+--- Returns the error for a retry that lacks the option `signals`, although the failed run has taken signals
+--- in the steps to be repeated. The option has no default, because the right choice depends on the signal. A
+--- payment must count again in the new run, but an approval may have been meant only for the old results.
 local function undecided_signals(name, taken)
   local others = taken[2] and (" and %d more"):format(#taken - 1) or ""
   local text = "a retry from the step '%s' would discard the signal '%s'%s, which the failed run has taken; "
@@ -467,10 +467,10 @@ local function stored_size(rows)
   return bytes
 end
 
---- Begins a new run that keeps the failed run's outcomes from before the step that a `retry` names. Returns
---- an error if the retry is refused.
+--- Begins a new run from the step that a `retry` names. The new run keeps the outcomes of the failed run's
+--- earlier steps. Returns an error if the retry is refused.
 ---@param turn dozor.workflow.Turn
----@param old dozor.workflow.Journal of the failed run; it is changed
+---@param old dozor.workflow.Journal the failed run's journal, which this function changes
 ---@param request dozor.workflow.Request
 ---@return table? err
 function M.rerun(turn, old, request)

@@ -79,7 +79,7 @@ function Journal:add(row)
   if add[row.type] then add[row.type](self, row) end
 end
 
---- Whether a step that has ended is a list of children of which some, but not all, have succeeded.
+--- True if a finished step has run a list of children, and some but not all of those children have succeeded.
 ---@param step? dozor.workflow.Row|dozor.inspect.Step
 ---@return boolean
 function M.is_partial_batch(step)
@@ -87,8 +87,8 @@ function M.is_partial_batch(step)
   return items and items.done > 0 and items.done < items.total or false
 end
 
---- Returns the last step if it has this name, and is a partial batch. A retry from it keeps the children that
---- have succeeded, because no later step can have compensated them.
+--- Returns the run's last step if that step has this name and `is_partial_batch` is true for it. A retry from
+--- that step keeps the children that have succeeded, because no later step can have compensated them.
 ---@param name string
 ---@return dozor.workflow.Row?
 function Journal:partial_batch(name)
@@ -96,9 +96,9 @@ function Journal:partial_batch(name)
   if M.is_partial_batch(last) and last.name == name then return last end
 end
 
---- Returns the rows that a replay needs for all steps before the last step with this name. If that step is a
---- `partial_batch`, its successful items are included. The rows are shallow copies, for use in another run.
---- Returns nil if no step has this name.
+--- Finds the last step with this name, and returns the rows that a replay needs for all earlier steps. If the
+--- named step is a `partial_batch`, the rows of its successful items are included too. The rows are shallow
+--- copies, for use in another run. Returns nil if no step has this name.
 ---@param name string
 ---@return dozor.workflow.Row[]?
 function Journal:rows_before(name)
@@ -122,7 +122,8 @@ function Journal:rows_before(name)
   return rows
 end
 
---- Returns the signals that the last step with this name and all later steps have taken, in the steps' order.
+--- Finds the last step with this name, and returns the signals that were taken by that step and all later
+--- steps, in the order of the steps.
 ---@param name string of a step that exists
 ---@return dozor.workflow.Row[]
 function Journal:signals_from(name)

@@ -11,7 +11,7 @@ local M = {}
 local act, append = steps.act, steps.append
 
 local MAX_SIGNALS, MAX_SIGNAL_BYTES = 1000, 4 * 1024 * 1024
-local EARLY_MS = 24 * 3600 * 1000 -- messages wait at least this long for the start
+local EARLY_MS = 24 * 3600 * 1000 -- messages that precede the start are kept for at least this long
 local START_POLL_MS = 1000 -- how often a step checks whether its node has started
 local FIRST_WATCH_MS, LONGEST_WATCH_MS = 3000, 30000
 local HAS_ENDED = { done = true, failed = true, cancelled = true }
@@ -46,10 +46,10 @@ M.HAS_ENDED = HAS_ENDED
 ---@field has_final_step? true the workflow has failed, but not in a step that `retry` can repeat
 ---"step" if a step has used up its attempts, and `retry` can repeat it. The store indexes this field.
 ---@field failure? "step"|"other"
----@field keep_history_ms? number the `history.keep_ms` under which the workflow has failed
+---@field keep_history_ms? number the value that `history.keep_ms` had when the workflow failed
 ---@field forgets_at_end? true
 ---@field forget_at? number the earliest time to delete an unstarted or a finished workflow; may be infinite
----@field early_at? number when the last message came before the start; dozor 1.2 did not save it
+---@field early_at? number the arrival time of the last message before the start; dozor 1.2 did not save it
 ---@field redacting? { after: integer, through: integer } the rows that `history.redact` has yet to change
 ---@field wake_at? number the time of the alarm
 ---@field is_moving? true the last process has left work for the next one
@@ -74,9 +74,9 @@ function M.unstarted_until(run, keep_ms)
   return math.max(forget_at, early_at + (keep_ms or math.huge))
 end
 
---- Each message that comes before the start restarts the time for which the workflow is kept. `forget_at` is
---- infinite instead of nil without `keep_ms`, because a node of dozor 1.2 would treat nil as a time that has
---- passed.
+--- Called for each message. If the workflow has not been started, restarts the period for which the workflow
+--- is kept. Without `keep_ms`, `forget_at` is set to infinity rather than nil, because a node of dozor 1.2
+--- would treat nil as a time that has passed.
 local function keep_for_start(decision)
   if decision.workflow.status then return end
   decision.run.early_at = decision.now
@@ -257,11 +257,11 @@ local function renumbered(run, waiting, number)
   return run.last_signal + count
 end
 
---- Continues a failed workflow in a new run, which gives the repeated steps new keys. A cancellation stays
---- in effect, and is raised again if the step that has raised it is repeated.
+--- Continues a failed workflow in a new run, which gives the repeated steps new keys. A cancellation stays in
+--- effect. If the step that raised the cancellation is repeated, that step raises it again.
 ---@param decision dozor.workflow.Decision
----@param old dozor.workflow.Journal of the failed run; its waiting signals may be changed
----@param rows dozor.workflow.Row[] those that the new run keeps
+---@param old dozor.workflow.Journal the failed run's journal, whose waiting signals may be changed
+---@param rows dozor.workflow.Row[] the rows that the new run keeps
 ---@param request dozor.workflow.Request its `name` is the first step that is repeated
 function M.begin_rerun(decision, old, rows, request)
   local workflow, run, start = decision.workflow, decision.run, assert(old.start)
@@ -289,8 +289,8 @@ function M.begin_rerun(decision, old, rows, request)
   end
   append(decision, { type = "retry", from = request.name, signals = request.signals })
 
-  -- The step is opened here, with its old hash, so that the replay must ask for the list to which the kept
-  -- items belong. Otherwise a changed list would get the results of other inputs.
+  -- The step is opened here with its old hash, which forces the replay to ask for the same list of children
+  -- as the failed run did. Otherwise, the items of a changed list would get the kept results of other inputs.
   local batch = old:partial_batch(assert(request.name))
   if not batch then return end
   run.step, workflow.step = steps.new(batch, decision.now), batch.name

@@ -28,7 +28,7 @@ export const state = {
   pulse: [],          // each node's worst probe results for each bar of a chart
   routine: { since: Date.now(), starts: 0, sleeps: 0, exits: 0 }, // the events that are counted instead of listed
   fresh: 0,           // how many rows of `events` arrived over the WebSocket
-  seen: new Map(),    // path -> a supervisor as it was last listed, even if it has gone since
+  seen: new Map(),    // path -> the last listing of a supervisor, which is kept after the supervisor has gone
   children: new Map() // pid of a supervisor -> { path, status, pages: Map(from -> { rows, receivedAt }), loading: Set }
 }
 
@@ -37,8 +37,9 @@ export let changed = () => {}
 export const onChange = fn => { changed = fn }
 
 /**
- * Sets or removes the URL's parameter `access`. Every link of the page inherits that parameter, so a tab that a link opens can
- * choose a saved key that has no more rights than this tab's key.
+ * Sets or removes the URL's parameter `access`. Every link of the page inherits that parameter. When a link
+ * is opened in a new tab, the new tab can therefore choose a saved key that has no more rights than this
+ * tab's key.
  */
 function markAccess(access) {
   const search = access ? `?access=${access}` : ''
@@ -48,8 +49,8 @@ function markAccess(access) {
 const slotOf = access => access ? `key-${access}` : 'key'
 
 /**
- * Moves the key from the URL into the tab's own storage. A tab without a key uses the last accepted key that was saved for the
- * `access` in its URL.
+ * Moves the key from the URL into the tab's own storage. A tab without a key falls back on a saved key: the
+ * last key that the node has accepted for the `access` in the tab's URL.
  */
 function takeKey() {
   const given = /[?&]key=([^&]*)/.exec(location.search)?.[1] // percent-encoded, as the node accepts it
@@ -65,7 +66,10 @@ function takeKey() {
 let isKeyNew = /[?&]key=/.test(location.search)
 const key = takeKey()
 
-/** Saves an accepted key from the URL for new tabs. Other ports of the host cannot read this origin's storage. */
+/**
+ * Saves the URL's key for new tabs, once the node has accepted it. Pages on other ports of the host cannot
+ * read this origin's storage.
+ */
 function rememberKey() {
   const access = state.now.is_read_only && 'read'
   try {
@@ -173,7 +177,10 @@ function addRates(now) {
   return now
 }
 
-/** No node knows the children of a lost node's supervisors, so the page remembers them for the search. */
+/**
+ * Remembers the listed supervisors for the search. Once a node is lost, no other node knows the children of
+ * its supervisors.
+ */
 function rememberTrees() {
   for (const tree of list(state.now.supervisors)) {
     state.seen.delete(tree.path) // so that the oldest comes first

@@ -107,7 +107,10 @@ const historyRow = row => h('li', { key: row.seq }, h('time', {}, clock(row.at))
 
 const pages = pager()
 
-/** The note that a child has no history is shown only if the child saves its state. */
+/**
+ * Shows a child's history. If the child has no history, a note says so, but only if the child saves its
+ * state.
+ */
 function historyCard(path, { node, behavior }) {
   const { reply, fault } = history.get({ of: path, node, after: pages.cursor(path) })
   const rows = list(reply?.rows), error = reply ? reply.text ?? (behavior && reply.note) : fault, buttons = pages.buttons(history, 'Newer', 'Older')

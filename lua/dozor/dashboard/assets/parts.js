@@ -56,7 +56,10 @@ export const problemNote = ({ severity, code, cause }) => h('small', { class: `n
 export const crashNote = (crash, whose = '') => h('small', { class: 'note crash', title: crash.reason },
   `last crash ${clock(crash.at)}${whose}: ${crash.reason}`)
 
-/** A workflow that has failed or is stuck may still have a running process. */
+/**
+ * Returns the status to show. A failed or stuck workflow is shown as such, even if its process is still
+ * running.
+ */
 export const statusOf = child => child.workflow ? `workflow ${child.workflow}` : child.status
 
 /** How often a child has restarted, and how often its members have crashed. Each item is false if there is nothing to say. */

@@ -3,7 +3,7 @@
 ---
 --- Experimental: a minor release may change or remove this behaviour.
 ---
---- Args: none. Make it a child of a shared supervisor, and use its address.
+--- Args: none. Run the dataset as a child of a shared supervisor, and refer to it by its address.
 ---
 ---     call { op = "put", value = v }     -> true, once the value is saved
 ---     call { op = "get" }                -> the value, or nil
@@ -12,9 +12,10 @@
 ---
 ---     dataset.put(address, value)  dataset.get(address)
 ---
---- The value is plain data of at most 1 MiB. A `put` replaces each copy as a whole, shortly after the commit.
---- While the child cannot be reached, the copies stay as they are. A larger value raises `too_large`, and any
---- other invalid call raises `bad_argument`. Such a call changes nothing.
+--- The value is plain data of at most 1 MiB. Shortly after a `put` is committed, each worker's copy is
+--- replaced as a whole. While the child cannot be reached, the copies stay as they are. A `put` of more than
+--- 1 MiB raises `too_large`, and any other invalid call raises `bad_argument`. A call that raises one of
+--- these errors changes nothing.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -28,7 +29,8 @@ local M = { version = 1, durable = { "value" } }
 local POLL_MS = 5000 -- the child answers each poll within this time, even if nothing has changed
 local CALL_MS, RETRY_MS = 2 * POLL_MS, 500
 local IDLE_MS = 60000 -- a copy is dropped after a whole period of this length without a read
-local ANSWER = { [true] = "answer" } -- clients cannot forge it, because JSON has no boolean keys
+-- Clients cannot forge this message, because JSON has no boolean keys.
+local ANSWER = { [true] = "answer" }
 
 -- ---------------------------------------------------------------------------------------------- the child --
 
@@ -37,7 +39,7 @@ local ANSWER = { [true] = "answer" } -- clients cannot forge it, because JSON ha
 -- was stopped.
 function M.init() return { tag = dozor.unique_id(), polls = {} } end
 
---- Ends the waiting polls. Their followers poll again at once, and so fetch any new value.
+--- Replies to all waiting polls. The followers (see `follow`) poll again at once, and so fetch any new value.
 local function answer_polls(state)
   for _, from in ipairs(state.polls) do
     dozor.reply(from, false)
@@ -45,7 +47,8 @@ local function answer_polls(state)
   state.polls = {}
 end
 
---- Raises unless the message is a `put` whose value can be saved. A failed save would crash the child.
+--- Raises unless the message is a `put` whose value can be saved. Without this check, an unsavable value
+--- would crash the child.
 local function check_put(msg)
   if type(msg) ~= "table" or msg.op ~= "put" then
     check.fail("msg", 'a table whose op is "put" or "get"', msg)
@@ -80,13 +83,13 @@ function M.handle_info(msg, state)
   if type(msg) == "table" and msg[true] == "answer" then answer_polls(state) end
 end
 
--- A move would otherwise wait for the polls.
+-- Answer the polls before a move, because the move would otherwise wait for them.
 M.before_move = answer_polls
 
 -- -------------------------------------------------------------------------------------------- the workers --
 
 ---@class dozor.dataset.Copy
----@field keeper dozor.Pid the process that fetches the value, and then the follower that keeps it current
+---@field keeper dozor.Pid at first the process that fetches the value; later the copy's follower
 ---@field tag? string nil until the value has been fetched
 ---@field value any
 ---@field error? any why the value could not be fetched
@@ -103,9 +106,9 @@ local function poll(address, copy)
   end
 end
 
---- The body of a follower, the process that keeps a worker's copy current. A follower is a plain process,
---- because a stopping node would wait for a poll that a behaviour's handler makes. A follower is hidden, so
---- that it neither keeps the host running nor counts as a part of the first reader's work.
+--- The body of a follower, the process that keeps a worker's copy current. A follower is a plain process. If
+--- a behaviour's handler made the poll, a stopping node would wait for that poll. A follower is also hidden,
+--- so that it neither keeps the host running nor counts as a part of the first reader's work.
 local function follow(address, copy)
   -- The next test must not find this copy, but the test runner kills only the processes that are not hidden.
   -- The follower therefore links to a visible process, and exits when that process is killed.
@@ -132,8 +135,9 @@ end
 
 local function is_kept(copy) return copy and dozor.alive(copy.keeper) end
 
---- Returns a copy whose keeper has begun to fetch the value. `spawn` waits, so several readers may get here
---- at once. They all receive the first reader's copy, and the worker fetches the value only once.
+--- Returns a copy whose keeper has begun to fetch the value. `spawn` waits, so several readers may be in this
+--- function at once. They all receive the copy that the first reader has created, so the worker fetches the
+--- value only once.
 local function begin_copy(address)
   local copy
   check.text("address", address)
@@ -148,9 +152,9 @@ local function begin_copy(address)
   return copy
 end
 
---- Returns this worker's copy of the value, or nil if no value has been put. The copy must not be changed.
---- Waits, and raises like `dozor.call`, only if the worker has no copy: at the first read, and after a minute
---- or two without any read.
+--- Returns this worker's copy of the value, or nil if no value has been put. The caller must not change the
+--- copy. If the worker has no copy, this function waits for the value, and may raise the errors of
+--- `dozor.call`. That happens only at the first read, and after a minute or two without any read.
 ---@param address dozor.Address
 ---@return any
 function M.get(address)
@@ -166,8 +170,8 @@ function M.get(address)
   return copy.value
 end
 
---- Replaces the value. Waits until it is saved, and raises like `dozor.call`. The copies follow shortly
---- afterwards, so a `get` that comes at once may still return the old value.
+--- Replaces the value. Waits until the value is saved, and raises like `dozor.call`. The workers' copies are
+--- updated shortly afterwards, so an immediate `get` may still return the old value.
 ---@param address dozor.Address
 ---@param value any
 function M.put(address, value) dozor.call(address, { op = "put", value = value }) end

@@ -82,8 +82,9 @@ function M.past(args)
   end)
 end
 
---- Returns the children with this id or path in the specs of the supervisors that have given up, or were
---- killed or stopped. A child that was stopped gracefully with its supervisor has left no event.
+--- Searches the specs of the supervisors that have given up, or were killed or stopped, and returns the
+--- children whose id or path is `word`. The events alone would miss a child that was stopped gracefully with
+--- its supervisor, because such a child leaves no event.
 ---@return { path: string, ended: dozor.inspect.EndedRoot }[]
 local function listed_in_missed_roots(word)
   local found = {}
@@ -102,9 +103,10 @@ local function listed_in_missed_roots(word)
   return found
 end
 
---- Returns the history of a name that no longer exists: the exit record of its supervisor, and the
---- events of the children that match the name. `withdrawn` is its root, if that is a shared supervisor that
---- has stopped on this node. `listed` has the children of that name in the specs of exited supervisors.
+--- Returns the history of a name that no longer exists: the exit record of its supervisor, and the events of
+--- the children that match the name. `withdrawn` names the root supervisor of the path, if that root is a
+--- shared supervisor that has stopped on this node. `listed` contains the children of that name that the
+--- specs of exited supervisors list.
 ---@param args { word: string, limit: integer }
 ---@return { events: dozor.Event[], ended: dozor.inspect.EndedRoot?, withdrawn: string?, listed: table[] }
 function M.departed(args)

@@ -152,7 +152,7 @@ end
 ---@field uptime_ms number
 ---@field version string
 ---@field lease? dozor.coordinator.LeaseStatus
----@field load? integer nil from an older node
+---@field load? integer nil if the node runs an older version of dozor
 ---@field capacity? integer
 ---@field lost dozor.inspect.Loss[]
 
@@ -174,7 +174,7 @@ function M.node()
   }
 end
 
---- Returns this node's load, which is the sum of its children's weights, and its capacity.
+--- Returns this node's load and capacity. The load is the sum of the weights of the node's children.
 ---@return { load: integer, capacity: integer? }
 function M.load()
   local load, capacity = core.load()
@@ -190,7 +190,8 @@ end
 ---@field dropped? integer
 ---@field series { labels: string[], cells: number[] }[]
 
--- Once the node has had a load, the load's gauge exists, and must be updated even if the load returns to 0.
+-- Once the node has had a load above 0, a gauge for the load exists. That gauge must be updated even if the
+-- load returns to 0.
 local has_had_load = false
 
 --- Returns the metrics of the servers, the store and the program. Only a shared store's lease can expire.

@@ -366,7 +366,8 @@ local function observe_ffi()
   local own_globals = debug.getfenv(observe_ffi)
 
   function ffi.cdef(text, ...)
-    -- User code may have taken the FFI from `package.loaded`, without `require`.
+    -- User code may have taken the FFI from `package.loaded` without calling `require`, so the worker is also
+    -- pinned here, unless the caller is one of dozor's own modules.
     local caller = debug.getinfo(2, "f")
     if not caller or debug.getfenv(caller.func) ~= own_globals then core.pin_worker() end
 
@@ -493,8 +494,8 @@ end
 ---@diagnostic enable: duplicate-set-field
 
 --- Returns a searcher that pins the worker to its OS thread when `searcher` finds a C module. `require`
---- cannot detect a C module itself, because it sees a Lua function if another searcher has wrapped the
---- loader.
+--- cannot detect a C module itself, because another searcher may have wrapped the module's loader in a Lua
+--- function.
 local function pinning(searcher)
   return function(name)
     local found = searcher(name)

@@ -2,12 +2,13 @@
 
 local ffi = require "ffi"
 
--- The declaration has a name of its own, because users' code in the same Lua state may declare flock too.
+-- flock is declared under another name, because users' code in the same Lua state may declare flock too.
 ffi.cdef 'int dozor_flock(int fd, int operation) __asm__("flock");'
 
 local M = { SH = 1, EX = 2, NB = 4, UN = 8 } -- LOCK_SH and so on
 
---- Returns 0, or -1 with the cause in `ffi.errno()`. Without NB, it may block the whole thread.
+--- Calls flock(2). Returns 0, or -1 with the cause in `ffi.errno()`. Without NB, the call may block the whole
+--- thread.
 ---@param fd integer
 ---@param operation integer
 ---@return integer

@@ -12,17 +12,20 @@ local M = {}
 
 ---@class dozor.store.Dialect
 ---@field columns fun(field: string[]): string, string the two expressions of a field
----@field plain_value fun(field: string[]): string cheaper than the second expression, and equal to it for the
----   types in `plain_types`, but unable to use an index. Any other value is no string, or is its JSON text
+---@field plain_value fun(field: string[]): string a cheaper form of the second expression of `columns`, which
+---   cannot use an index. The two are equal for the types in `plain_types`. For a value of any other type,
+---   this form gives either the value's JSON text or something that is not a string
 ---@field plain_types table<string, true>
----@field may_contain? fun(text: string): string? a cheap test, which every state with that string passes
----@field position fun(value: any): string, string their values for a scalar or nil, as constants
+---@field may_contain? fun(text: string): string? a cheap SQL test that is true for every state that contains
+---   the string `text`, and may also be true for other states
+---@field position fun(value: any): string, string the values of the two expressions of `columns` for a scalar
+---   or nil, as SQL constants
 ---@field bytes fun(hex: string): string a literal
 ---@field has_no_slash fun(from: integer): string true if the key has no "/" from that byte on
 ---@field key string the key in the condition of a partial index
 ---@field create_index string
 ---@field seeks_by_row boolean an index scan can begin at a comparison of several expressions
----@field build? string names the database library, if an index is valid only for the one that has made it
+---@field build? string names the database library, if an index is valid only for the library that has made it
 
 --- Replaces each $NAME in a statement with its fragment, and "dozor_" with the prefix of the tables.
 ---@param text string
@@ -113,7 +116,8 @@ local function has_state(dialect)
   return ("nullif(header, '%s') IS NOT NULL"):format(dialect.build)
 end
 
---- The terms of the condition of a supervisor's indexes, which every query repeats.
+--- Returns the SQL terms that select a supervisor's children. They form the condition of the supervisor's
+--- partial indexes, so every query repeats them.
 local function children_of(dialect, supervisor)
   local range = key_range(dialect, dialect.key, supervisor)
   return { range, dialect.has_no_slash(#supervisor + 2), has_state(dialect) }
@@ -193,7 +197,8 @@ local function quick_test(dialect, condition)
   return needs_string and condition.is_unindexed and dialect.may_contain and dialect.may_contain(value) or nil
 end
 
---- SQLite tests the terms in their order, so the quick tests come directly after the range of keys.
+--- Returns the conditions of a query as SQL. SQLite tests the terms in their order, so the terms from
+--- `quick_test` come directly after the range of keys.
 local function conditions_of(dialect, query)
   local terms = children_of(dialect, query.supervisor)
   if dialect.key ~= "key" and not query.order_by then

@@ -277,7 +277,8 @@ local function open_for_queries(settings)
 
   function engine.close()
     if db then db:close() end
-    if fd then luv.fs_close(fd) end -- last, because it releases SQLite's locks on the file
+    -- Close `fd` after the connection, because closing it releases SQLite's locks on the file.
+    if fd then luv.fs_close(fd) end
     db, fd = nil, nil
   end
 

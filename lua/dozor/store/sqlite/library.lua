@@ -28,7 +28,8 @@ local OLDEST_VERSION = 3035000 -- the first one that has RETURNING
 
 local M = {}
 
---- The functions that run a prepared statement of SQLite; see core/vm/lib/statement.c. `code` is SQLite's.
+--- The functions that run a prepared statement of SQLite; see core/vm/lib/statement.c. `code` is SQLite's
+--- result code.
 ---@class dozor.store.StatementRunner
 ---@field change fun(statement: any, ...): (code: integer, changed: integer)
 ---@field change_value fun(statement: any, value: string|false|nil, ...): (code: integer, changed: integer)
@@ -38,8 +39,9 @@ local M = {}
 
 local is_only_user = false
 
---- Declares that no other thread or code of this OS process uses SQLite, so that it need not lock and count
---- each allocation. Call it before `load`, and never in a host, whose users may have loaded the library too.
+--- Declares that no other thread or code of this OS process uses SQLite, so that SQLite need not take a lock
+--- and update its statistics for each allocation. Call this function before `load`. Never call it in a host,
+--- because users' code there may have loaded the library too.
 function M.set_only_user() is_only_user = true end
 
 local function fail(message) error({ message = message, fatal = true }, 0) end
@@ -72,7 +74,7 @@ local function name_build(functions, version)
 end
 
 --- Loads the library. Raises { message =, fatal = true } if it is missing or too old.
----@return table functions by their names in C, and in `runner` those of core/vm/lib/statement.c
+---@return table functions SQLite's functions by their C names; `runner` has those of core/vm/lib/statement.c
 ---@return string build letters, digits and "_"; libraries with the same name read saved state identically
 function M.load()
   local found, library = pcall(ffi.load, FILE)

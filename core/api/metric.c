@@ -255,7 +255,8 @@ static int update(const dz_metric *m, uint32_t change, double number, const char
     if (!isfinite(number) || build_series_key(m, labels, &key))
         return ERR_ARGUMENT;
 
-    /* The caller may be any thread, so the number of the current CPU core is used as the thread number. */
+    /* metric_update.thread needs a number for the calling thread. The caller may be any thread of the
+     * program, so the number of the current CPU core is used. */
     const struct proc *p = labels ? host_running_process(&m->host->core) : NULL;
     struct metric_update u = {change, (uint32_t)sched_getcpu(), work_metric_writer(p, change == METRIC_SET),
                               number};

@@ -108,7 +108,8 @@ bool dz_reader_number(dz_reader *reader, double *out)
     struct read r = cursor(reader);
     uint32_t n;
 
-    /* The last value takes the general path, because only that path calls conversion_advance. */
+    /* The reader's last value is left to read_any_number, because the inline code does not call
+     * conversion_advance. */
     if (!out || !read_usual_uint(&r, &n) || r.at == r.end)
         return read_any_number(reader, out);
 

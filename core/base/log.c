@@ -160,8 +160,8 @@ static bool needs_quotes(const char *s)
     return false;
 }
 
-/* Writes a key or a value in the text format. The word is quoted if it could otherwise be mistaken for
- * several fields. */
+/* Writes a key or a value in the text format. The key or value is quoted if it could otherwise be mistaken
+ * for several fields. */
 static void put_word(struct line *l, const char *s)
 {
     if (needs_quotes(s))

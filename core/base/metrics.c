@@ -12,11 +12,13 @@
 #define LINE_CELLS 8u /* number of cells in a cache line */
 #define YIELDS_MAX 100u
 
-/* A new entry is added at the head of its list. A release store publishes it to the acquire loads of the readers.
- * Cells and usages are accessed with relaxed ordering, because no other data depends on them. */
+/* A new metric or series is added at the head of its list with a release store, which pairs with the acquire
+ * loads of the readers. The cells and each struct usage are accessed with relaxed ordering, because no other
+ * data depends on them. */
 
-/* Records who last updated one copy of a series' cells, and when. The struct is stored at the end of that
- * copy, in the same cache line, so an update touches no additional cache line. */
+/* Records who last updated one copy of a series' cells, and when. Each series has COPIES copies, so that
+ * threads rarely share one. The struct is stored at the end of its copy, in the same cache line, so an update
+ * touches no additional cache line. */
 struct usage {
     _Atomic uint64_t writer; /* the writer of the last update, or 0 */
     _Atomic uint64_t at;     /* the value of metric.created at that update */
@@ -238,7 +240,7 @@ static int by_rank(const void *a, const void *b)
     return (x->rank > y->rank) - (x->rank < y->rank);
 }
 
-/* The caller holds the lock and all gates. */
+/* Removes and frees the series. The caller must hold m->all->lock and all gates. */
 static void end_series(struct metric *m, struct series *s)
 {
     _Atomic(struct series *) *list = list_of(m, s->key, s->key_len);
@@ -256,8 +258,8 @@ static void end_series(struct metric *m, struct series *s)
  * can be added without another search. */
 static void make_room(struct metric *m)
 {
-    /* The search is skipped if no child has exited since the last search left nothing to remove. Otherwise a
-     * metric that clients have flooded with labels would be searched at every update.
+    /* The search is skipped if the last search left no abandoned series behind, and no child has exited since
+     * then. Otherwise a metric that clients have flooded with labels would be searched at every update.
      * acquire: pairs with the increment in process_finish. */
     const _Atomic uint64_t *exits = m->all->writers.exits;
     uint64_t now = exits ? atomic_load_explicit(exits, memory_order_acquire) + 1 : 0;
@@ -326,7 +328,8 @@ static struct series *add_series(struct metric *m, const char *key, size_t len)
     return s;
 }
 
-/* The caller holds the lock. Another thread may have added the series since the caller's own search. */
+/* The caller must hold m->all->lock. This function searches again, because another thread may have added the
+ * series after the caller searched without the lock. */
 static struct series *find_or_add_series(struct metric *m, const char *key, size_t len)
 {
     struct series *s = find_series(m, key, len);

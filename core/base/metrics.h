@@ -1,9 +1,9 @@
 /* metrics.h - metrics shared by all threads of a host. A metric has one series for each set of label values.
  * Owns:    all metrics and their series, until metrics_fini. metrics_update and metrics_remove may free a
- *          series earlier. metrics_series returns a pointer that the caller keeps, so do not use it on a
- *          metric that those two functions change.
- * Threads: any. metrics_update holds the calling thread's gate (see struct metrics), and takes the lock only
- *          to add a series.
+ *          series earlier. metrics_series returns a pointer that the caller keeps, so do not call
+ *          metrics_series for a metric that is also passed to metrics_update or metrics_remove.
+ * Threads: any. metrics_update holds the calling thread's gate (see struct metrics), and takes metrics.lock
+ *          only to add a series.
  * Fails:   returns NULL when a limit is reached or memory runs out.
  * A series is an array of numbers, called cells. lua/dozor/runtime/metrics.lua defines what the cells
  * mean. */
@@ -55,9 +55,9 @@ struct metric {
     /* The number of series created so far. It also serves as a logical clock for the last use of each
      * series. */
     _Atomic uint64_t created;
-    /* If the last search for abandoned series left none to remove, this field is 1 plus the value that
-     * `writers.exits` had before the search. The search is then not repeated until another child exits.
-     * Protected by all->lock. */
+    /* A full metric is searched for series whose writers have exited. If the last search left no such series
+     * behind, this field is 1 plus the value that `writers.exits` had before that search. The search is then
+     * not repeated until another child exits. Protected by all->lock. */
     uint64_t searched_at;
     uint32_t list_count;
     _Atomic(struct series *) lists[]; /* a hash table of the series */
@@ -73,7 +73,8 @@ struct metric_writers {
 };
 
 struct metrics {
-    /* Held to change or list the metrics or their series. timings.c also takes this lock. */
+    /* A thread holds this lock while it changes or lists the metrics or their series. timings.c also takes
+     * this lock. */
     pthread_mutex_t lock;
     _Atomic(struct metric *) first;
     uint32_t count; /* protected by `lock` */
@@ -92,8 +93,8 @@ enum metric_change {
     METRIC_COUNT, /* adds to a counter */
     METRIC_ADD,   /* adds to a gauge */
     METRIC_SET,   /* sets a gauge */
-    /* The caller adds the index of a bucket to this constant. The update adds to a histogram's sum, and
-     * increments that bucket. */
+    /* The caller adds the index of a bucket to this constant. The update adds its `number` to a histogram's
+     * sum, and increments that bucket. */
     METRIC_OBSERVE,
 };
 

@@ -27,8 +27,8 @@
 #define SLAB_ROOM (SLAB_PAGE - 16u)
 #define SLAB_MAX  1024u /* maximum block size in bytes */
 /* A pool keeps at most SLAB_SPARES empty pages, and at most SLAB_IDLE_SPARES while its owner is idle. Empty
- * pages are kept because each garbage collection empties pages that the next cycle fills again. Reusing a
- * page that has been returned to the system costs 14 page faults. */
+ * pages are kept because each garbage collection empties pages that are filled again before the next
+ * collection. Reusing a page that has been returned to the system costs 14 page faults. */
 #define SLAB_SPARES      128u
 #define SLAB_IDLE_SPARES 16u
 

@@ -40,7 +40,8 @@ static inline lanes begins_with(block bytes, uint8_t prefix)
     return (bytes & prefix) == prefix;
 }
 
-/* Marks the bytes that make a character of three or four bytes overlong, a surrogate or too large. */
+/* Marks each byte of `c` that makes a three-byte or four-byte character invalid: an overlong encoding, a
+ * surrogate, or a code point above U+10FFFF. In each lane, `first` holds the byte before `c`. */
 static inline lanes out_of_range(block c, block first)
 {
     /* Both masks are meaningful only where `c` is a continuation byte. */
@@ -69,7 +70,8 @@ static inline void check_block(struct tally *t, const uint8_t *s)
     lanes is_overlong = (c & 0xfe) == 0xc0;
     t->faults |= (continues ^ must_continue) | is_overlong;
 
-    /* The multiplication sums all eight bytes of the word into its highest byte. */
+    /* Each byte of `counts` is 1 for a continuation byte, and otherwise 0. Multiplying a 64-bit word by ONES
+     * puts the sum of the word's eight bytes into the highest byte of the product. */
     halves counts = (halves)-continues;
     t->continuations += (counts[0] + counts[1]) * ONES >> 56;
 }

@@ -8,9 +8,9 @@
 
 /* After this call, descriptors 0 to 2 are open, no signal is blocked, and SIGCHLD is not ignored. In this
  * process, SIGPIPE and SIGXFSZ only cause the write to fail. In programs started by scripts, both signals
- * keep their default action. The open-file limit is high enough for a command without a host, if the system
- * allows it. If the program is process 1 (the first process of a container), the program forks. The child
- * continues normally, and the parent runs startup_tend. */
+ * keep their default action. The open-file limit is high enough for a command that creates no host, if the
+ * system allows it. If the program is process 1 (the first process of a container), the program forks. The
+ * child continues normally, and the parent runs startup_tend. */
 void startup(void);
 /* Raises the open-file limit far enough to run one worker per processor, if the system allows it. This
  * function reads the CPU quota from several files, so it is called only by commands that create a host. */

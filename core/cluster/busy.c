@@ -8,17 +8,17 @@
 
 static_assert(BUSY_SLOW_MS % TICK_MS == 0 && BUSY_SLOW_MS / TICK_MS <= UINT8_MAX);
 
-/* A process that is pausing as a sender needs this much extra idle time to count as stuck. So if its receiver
- * is stuck, the receiver gets that verdict first, and the pause ends before the sender counts as stuck
- * too. */
+/* A sender that is pausing counts as stuck only after it has taken no message for BUSY_STUCK_MS plus this
+ * time. So if the sender's receiver hangs, the receiver counts as stuck first, and the pause ends before the
+ * sender counts as stuck too. */
 #define RELEASE_MS 1000u
 
 /* The low bits of slot.verdict contain one of these values. The higher bits contain the value of slot.taken
  * at which that verdict expires. */
 enum verdict { KEEPS_UP, SLOW, BLOCKED, STUCK, VERDICTS };
 
-/* Returns the time for which a receiver counts as having been slow, after a period of `ms` in which it took
- * `count` messages. `slow_ms` is that time before the period. */
+/* `slow_ms` is how long a receiver has been slow so far. Returns the new value of `slow_ms` after a further
+ * `ms` milliseconds, in which the receiver took `count` messages. */
 static uint64_t add_period(uint64_t slow_ms, uint64_t count, uint64_t ms)
 {
     uint64_t allowed_ms = count * SLOW_MESSAGE_MS;
@@ -27,9 +27,9 @@ static uint64_t add_period(uint64_t slow_ms, uint64_t count, uint64_t ms)
     return slow_ms + ms < BUSY_SLOW_MS ? slow_ms + ms : BUSY_SLOW_MS;
 }
 
-/* Updates slot.pace, and returns the current verdict. Only the senders to a half-full mailbox call this
- * function, so a receiver never has to read the clock for a message. relaxed: if two threads record the same
- * progress at once, it does not matter whose store wins. */
+/* Updates slot.pace, and returns the current verdict. Only senders call this function, and only for a mailbox
+ * that is more than half full, so a receiver never has to read the clock for a message. relaxed: if two
+ * threads record the same progress at once, it does not matter whose store wins. */
 static enum verdict observe(struct slot *s, uint64_t now_ms)
 {
     struct pace pace = atomic_load_explicit(&s->pace, memory_order_relaxed);
@@ -80,7 +80,8 @@ static bool exceeds(uint64_t load, uint64_t limit, uint64_t numerator, uint64_t 
            (load & LOAD_BYTES) > (limit & LOAD_BYTES) * numerator / denominator;
 }
 
-/* Returns the result for a receiver that keeps up. That result depends only on the queue's load and limit. */
+/* Decides whether senders should pause, assuming that the receiver keeps up. The decision then depends only
+ * on the queue's load and limit. */
 static struct busy by_load(uint64_t load, uint64_t limit)
 {
     if (!table_is_long(load) || !exceeds(load, limit, 1, 2))
@@ -94,7 +95,7 @@ struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
     uint64_t load, limit;
     struct slot *s = table_find(&rt->table, to);
     if (!s && name_id) {
-        /* A vacancy has a time limit, so it never counts as stuck. */
+        /* A vacancy has a time limit, so a vacant name never counts as stuck. */
         if (names_read_vacancy(&rt->names, name_id, &load, &limit, &to))
             return by_load(load, limit);
         s = table_find(&rt->table, to);
@@ -108,9 +109,9 @@ struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
     if (busy.length == 0)
         return busy;
 
-    /* Senders pause for a slow receiver only if its mailbox is nearly full. If the mailbox has a low limit on
-     * the number of messages, senders never pause for a slow receiver, because a user sets such a limit in
-     * order to have messages dropped. */
+    /* Senders pause for a slow receiver only if its mailbox is nearly full. If the mailbox is limited to
+     * MAILBOX_LONG_MESSAGES messages or fewer, senders never pause for a slow receiver, because a user sets
+     * such a limit in order to have messages dropped. */
     bool protects_slow_receiver = busy.is_nearly_full && limit / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES;
     enum verdict verdict = judge(s, env_now_ms(rt->env), busy.length);
     if (verdict == STUCK || (verdict != KEEPS_UP && !protects_slow_receiver))

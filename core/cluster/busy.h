@@ -4,7 +4,8 @@
  * Threads: any. The results are only hints.
  *
  * A pause can make a sender miss a deadline, so the decision depends on the receiver's progress and on how
- * full its mailbox is:
+ * full the receiver's mailbox is. Senders pause only for a *long* mailbox, which holds more than
+ * MAILBOX_LONG_MESSAGES messages or more than MAILBOX_LONG_BYTES bytes:
  *
  *   the receiver is         senders pause if its mailbox is long, and
  *   keeping up              more than half full
@@ -15,13 +16,14 @@
  * processes. Senders detect such a cycle of waits if it is visible on one node. Other cycles, such as those
  * through a pool or a third node, look like any slow call. A receiver that has waited in one call for
  * BUSY_SLOW_MS therefore counts as *blocked*. A blocked receiver may be waiting, indirectly, for any sender
- * that has a call to answer. Such a sender therefore does not pause, so that it can finish its turn. The call
- * may be unrelated to the receiver, however, so the sender does pause just before the receiver's mailbox is
- * full.
+ * that has a call to answer. Such a sender therefore finishes its turn without pausing. However, the call
+ * that the sender must answer may be unrelated to the receiver, so the sender does pause just before the
+ * receiver's mailbox is full.
  *
  * If processes pause for each other in a cycle, the pauses end once those processes count as stuck. The
  * verdict that a receiver is slow, blocked or stuck lasts until the receiver has taken the messages that were
- * waiting. Otherwise the same cycle would cause the same delay again after every few messages.
+ * in its mailbox at the time of the verdict. Otherwise the same cycle would cause the same delay again after
+ * every few messages.
  *
  * lua/dozor/routing/progress.lua applies BUSY_SLOW_MS and BUSY_STUCK_MS to the queues that Lua code keeps. */
 #ifndef CLUSTER_BUSY_H
@@ -46,8 +48,8 @@ struct busy {
 };
 
 /* Examines the mailbox of `to`, which is a process of this host. If that process has exited and `name_id` is
- * not 0, examines the vacancy of that name instead. If the name already has a new owner, examines the new
- * owner's mailbox. */
+ * not 0, examines the vacancy of that name (proc/vacancy.h) instead. If the name already has a new owner,
+ * examines the new owner's mailbox. */
 struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id);
 
 #endif

@@ -9,9 +9,9 @@
 #define RENEW_MS 100u
 #define VALID_MS 500u
 
-/* The last field of a frame is 0 unless the mailbox is nearly full. In that case the field contains the flag
- * BUSY_HAS_SLOT, a slot index (0 if the receiver is unknown), and possibly the flag BUSY_IS_BLOCKED. A node
- * that runs version 1.2 sends just 1 for a nearly full mailbox. */
+/* The last field of a CLUSTER_BUSY frame is normally 0. If the mailbox is nearly full, the field contains the
+ * flag BUSY_HAS_SLOT, a slot index (0 if the receiver is unknown), and possibly the flag BUSY_IS_BLOCKED. A
+ * node that runs version 1.2 sends just 1 for a nearly full mailbox. */
 #define BUSY_HAS_SLOT   0x1000000u
 #define BUSY_IS_BLOCKED 0x2000000u
 
@@ -85,7 +85,8 @@ static void send_frame(struct busy_mailboxes *b, const struct made *a)
     frame_send_urgent(&f, b->routes, peer);
 }
 
-/* Examines the destination again, and sends a frame if the result has changed, or if a renewal is due. */
+/* Examines the mailbox or vacancy that the announcement `a` is about. Sends a new frame if its state has
+ * changed, or if the last frame is at least RENEW_MS old. */
 static void renew(struct busy_mailboxes *b, struct made *a, uint64_t now_ms)
 {
     struct busy before = a->sent;

@@ -1,6 +1,6 @@
 /* busy_mailboxes.h - back-pressure between nodes. A node announces a busy mailbox (cluster/busy.h) to each
  * node that sends to the mailbox, and the senders on those nodes then pause (vm/process/pressure.h). The link
- * keeps running, so other processes are not delayed.
+ * between the nodes keeps carrying messages, so other processes are not delayed.
  * Owns:    the announcements that this node has made or received, rt.busy_remote_count, and the field
  *          `waiting_nodes` of each slot.
  * Threads: any for busy_mailboxes_find, and the system thread for the rest.
@@ -46,9 +46,9 @@ void busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, uint64_t i
 /* Handles the body of a CLUSTER_BUSY frame from `node`. Errors: ERR_FORMAT. */
 int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_t *body, size_t len);
 /* Returns what another node has announced about a destination. The result has a `receiver` only if the
- * mailbox is nearly full, and that pid has no generation. If the mailbox's owner is waiting for a chain of
- * other processes on its node, `receiver` is the last process of the chain instead of the owner, because that
- * last process may be calling a sender. */
+ * mailbox is nearly full, and that pid has no generation. The mailbox's owner may be waiting for another
+ * process on its node, which may be waiting for a third, and so on. `receiver` is then the last process of
+ * that chain instead of the owner, because the last process may be calling one of the mailbox's senders. */
 struct busy busy_mailboxes_find(struct busy_mailboxes *b, uint64_t key);
 
 /* Renews, withdraws and expires announcements. busy_mailboxes_next returns the time of the next tick. */

@@ -61,8 +61,8 @@ uint64_t envelope_key(const struct msg *msg)
 
 struct net_order envelope_order(const struct msg *msg, bool is_named)
 {
-    /* A message to a name does not wait for messages to addresses. The name's owner is unknown here, so the
-     * message would have to wait for the messages to every address. */
+    /* A message to a name does not wait for messages to addresses. This node does not know which process owns
+     * the name, so keeping that order would mean waiting for the messages to every address. */
     if (is_named)
         return (struct net_order){.receivers = NAMED_RECEIVER};
 

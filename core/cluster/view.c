@@ -155,8 +155,8 @@ void view_count_placed(struct view *v, uint32_t node)
             v->membership->nodes[i]->placed_since++;
 }
 
-/* Returns `load` after `change`. A weight that would exceed the capacity is not added, because the node will
- * probably decline that child. */
+/* Returns `load` plus `change`, which is the weight of a child that arrives (positive) or leaves (negative).
+ * An increase beyond `capacity` is ignored, because the node will probably decline the child. */
 static int64_t changed_load(int64_t load, int64_t change, int64_t capacity)
 {
     if (change > 0 && load + change > capacity)

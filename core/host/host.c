@@ -72,7 +72,7 @@ const struct proc *host_running_process(struct host *host)
         return mark && mark != host ? running_on(carrier_running(mark)) : NULL;
     }
 
-    /* A simulator runs all workers on one thread, so at most one of them is in a turn. */
+    /* A simulator runs all workers on one thread, so at most one worker is in a turn. */
     const struct proc *p = NULL;
     for (uint32_t i = 0; !p && i < atomic_load_explicit(&host->sched.count, memory_order_acquire); i++)
         p = running_on(sched_worker(&host->sched, i));

@@ -101,8 +101,8 @@ struct host {
     _Atomic uint32_t interrupts;
     _Atomic bool interruptible; /* `interrupt` may be signalled */
     /* Marks the threads that are inside the host; see host_set_inside. On a scheduler thread, the key's value
-     * is the thread's struct carrier. On any other thread that is inside, the value is the host. A driven
-     * host does not create this key. */
+     * is the thread's struct carrier. On any other thread that is inside, the value is the host. A host that
+     * a simulator drives does not create this key. */
     pthread_key_t inside;
     /* Called once, on a host thread, when everything except the threads has stopped. Set this callback before
      * starting the host. */

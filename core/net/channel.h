@@ -44,7 +44,8 @@ int channel_feed(struct channel *c, const uint8_t *data, size_t len);
 int channel_next(struct channel *c, unsigned allowed, struct frame *out);
 /* Appends encoded frames to `out`, encrypting them if TLS is in use. The channel must be open. */
 int channel_seal(struct channel *c, const void *data, size_t len);
-/* Like channel_seal, but may exchange `frames` for an empty buffer instead of copying its bytes. */
+/* Like channel_seal, but may avoid a copy by taking over the memory of `frames`, which then becomes an empty
+ * buffer. */
 int channel_seal_buf(struct channel *c, struct buf *frames);
 
 #endif

@@ -5,9 +5,9 @@
  *
  * There are two kinds of message: most travel in their sender's lane, and some in their receiver's lane
  * (struct net_order). A message waits for each earlier message of the other kind that has the same receiver.
- * It does not wait for anything that was queued after the awaited messages. A large message to another
- * receiver therefore causes a delay only if it is ahead of an awaited message in the same lane. The oldest
- * message of a session never waits, so lanes cannot deadlock.
+ * The waiting message is not held up by anything that was queued after those earlier messages. A large
+ * message to another receiver therefore causes a delay only if it is ahead of an awaited message in the same
+ * lane. The oldest message of a session never waits, so lanes cannot deadlock.
  *
  * The messages of each lane are numbered from 1. The numbers wrap around, which is harmless: at worst, an
  * outdated number makes a message wait unnecessarily for an earlier message. */
@@ -21,9 +21,11 @@
 /* The messages of one kind: either all that travel in their sender's lane, or all that travel in their
  * receiver's lane. */
 struct order_kind {
-    /* The receiver bits of all messages of this kind since the lanes were last empty. */
+    /* The bitwise OR of net_order.receivers (one bit per receiver, chosen by a hash) for all messages of this
+     * kind that were added since the lanes were last empty. */
     uint64_t receivers;
-    /* For each receiver bit and lane, the number of the newest message. */
+    /* last[bit][lane] is the number of the newest message of this kind in `lane` that has `bit` set in
+     * net_order.receivers. */
     uint32_t last[NET_RECEIVERS][FRAME_LANES];
 };
 
@@ -36,16 +38,16 @@ struct order {
 };
 
 /* What a message waits for. For each lane, `after` has the number of the last message that must be finished
- * before the waiting message is sent. */
+ * (see order_finish) before the waiting message is sent. */
 struct order_wait {
     uint32_t after[FRAME_LANES];
 };
 
-/* Records a message that joins the end of `lane`. Sets *wait to what the message must wait for, or to
- * NULL. */
+/* Records a message that joins the end of `lane`. Sets *wait to what the message must wait for, or to NULL if
+ * the message need not wait. */
 int order_add(struct order *o, unsigned lane, const struct net_order *message, struct order_wait **wait);
-/* Records that the first message in `lane` is finished, which means that the session has numbered its last
- * frame. */
+/* Records that the first message in `lane` is finished, which means that the session has numbered the
+ * message's last frame. */
 void order_finish(struct order *o, unsigned lane);
 /* True while one of the messages in `wait` is unfinished. */
 bool order_must_wait(const struct order *o, const struct order_wait *wait);

@@ -67,8 +67,8 @@ bool session_has_room(const struct session *s, size_t len);
  * free a message that was not queued; it does not release a lent body. */
 int session_prepare(struct session_message **out, uint64_t key, const struct net_parts *parts);
 void session_drop(struct session_message *m);
-/* Takes ownership of the message, or returns ERR_OVERLOADED or ERR_NOMEM. With SEND_RESERVED, the queue may
- * exceed its limit by 25%. */
+/* Queues the message and takes ownership of it, or returns ERR_OVERLOADED or ERR_NOMEM. With SEND_RESERVED,
+ * the queue may exceed its limit by 25%. */
 int session_queue(struct session *s, struct session_message **take, const struct net_order *order,
                   unsigned flags);
 /* True if session_next would return a frame. */

@@ -146,8 +146,8 @@ struct transport;
  * its key alone. */
 struct net_order {
     uint64_t receivers; /* a bit for each receiver, chosen by a hash */
-    /* The next two fields share one word, so that a function can return them in a register without first
-     * storing them in memory. */
+    /* The next two fields share one word, so that a function can return this struct in registers without
+     * first storing the fields in memory. */
     uint64_t follows : 16;       /* a bit for each lane; see frame_lane */
     uint64_t is_by_receiver : 1; /* the message's key is derived from its receiver, and not from its sender */
 };

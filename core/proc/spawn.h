@@ -32,9 +32,9 @@ enum spawn_flag {
     SPAWN_UNIT = 64,
     /* Used with `coordinator`: the spec describes a tree, which becomes the new supervisor's only child. */
     SPAWN_TREE_AS_UNIT = 128,
-    /* For spawn_remote: starts nothing, and replies nil if the node has both the behaviour and enough
-     * capacity for the weight. Together with SPAWN_BY_UPDATE, the probe instead sets the weight of the
-     * running child whose pid is in `parent`. */
+    /* For spawn_remote: the SPAWN is only a probe, and starts nothing. The target node replies nil if it has
+     * both the behaviour and enough capacity for the child's weight. If SPAWN_BY_UPDATE is also set, the
+     * probe instead sets the weight of the running child whose pid is in `parent`. */
     SPAWN_PROBE = 256,
     /* Sets ROLE_GUARDED; used for a unit of a shared supervisor and for its descendants. */
     SPAWN_GUARDED = 512,

@@ -64,8 +64,8 @@ struct slot {
     _Atomic struct pace pace;
     _Atomic uint32_t verdict; /* the senders' saved verdict on the process's progress (cluster/busy.c) */
     /* AWAITED_IN_CALL while the process waits for a callee, AWAITED_IN_PAUSE while it pauses for a busy
-     * receiver, and otherwise 0. If the callee or the receiver is on this host, its slot index is added to
-     * the value. */
+     * receiver, and otherwise 0. If the callee or the receiver is on this host, the slot index of that
+     * process is added to the constant. */
     _Atomic uint32_t awaited;
     /* A busy thread does not read its inbox, so the sender of a STOP or a REQ_HAND_OVER records the message
      * in the next two flags. handover.c uses them to detect a missed save. */
@@ -74,7 +74,8 @@ struct slot {
     /* A call by name has arrived during `init` or `terminate`. Only the process's own thread uses this. */
     bool was_called_by_name;
     _Atomic uint8_t has_cleanup; /* see table_set_has_cleanup */
-    /* The number of other nodes that have been told to wait for this mailbox; see table_overdraw_room. */
+    /* The number of other nodes that have been told to pause sending to this mailbox; see
+     * table_overdraw_room. */
     _Atomic uint32_t waiting_nodes;
     /* The supervisor's slot << 32 | gen; PARENT_REMOTE: the supervisor is on another node; 0: none. */
     _Atomic uint64_t parent;
@@ -251,7 +252,7 @@ static inline void table_set_awaited(struct slot *s, uint32_t index)
  * (lua/dozor/coordinator/capacity.lua). A weight is checked and added in one step under the table's lock, so
  * any thread may call the following functions. */
 
-/* relaxed, in the next two functions: the numbers publish no other data. */
+/* The next two functions use relaxed ordering, because no other data depends on the load or the capacity. */
 static inline int64_t table_weights(const struct table *t)
 {
     return atomic_load_explicit(&t->weights, memory_order_relaxed);
@@ -317,12 +318,13 @@ static inline void table_give_back_local(struct slot *s, uint32_t bytes)
     table_count_progress(s);
 }
 
-/* Returns the mailbox limit `limit`, raised by the sends and casts that can be in flight from other nodes.
- * `links` is the number of links to allow for, each of which is assumed to be full. */
+/* Returns the mailbox limit `limit`, raised to make room for the sends and casts that can be in flight from
+ * other nodes. `links` is the number of links from those nodes. Each link is assumed to be full of
+ * messages. */
 uint64_t table_overdrawn_limit(uint64_t limit, uint32_t links);
 /* Like table_reserve_room, but applies table_overdrawn_limit. Call it for a mailbox that is full. When
  * another node is asked to pause, it may already have filled its link. The mailbox must accept the messages
- * in that link, however low its own limit is. */
+ * in that link, however low the mailbox's limit is. */
 bool table_overdraw_room(struct slot *s, uint32_t gen, uint32_t bytes, uint32_t links);
 
 /* The following functions are for back-pressure. Any thread may call them, and the results are only hints. */
@@ -336,9 +338,9 @@ static inline bool table_is_long(uint64_t load)
     return load / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES || (load & LOAD_BYTES) > MAILBOX_LONG_BYTES;
 }
 /* Follows the chain of waits that begins at `s`. In that chain, each process has called, or is pausing for,
- * the next process on this host. Returns the process that waits for the slot index `wanted`. If no process
- * does, returns the last process of the chain. Returns NULL if the chain is too long to follow, or has a
- * cycle. */
+ * the next process on this host. Returns the process that waits for the process whose slot index is `wanted`.
+ * If no process does, returns the last process of the chain. Returns NULL if the chain is too long to follow,
+ * or has a cycle. */
 const struct slot *table_follow_waits(const struct table *t, const struct slot *s, uint32_t wanted);
 
 /* Iterates over the pids of all live, visible processes in slot order. Set *index to 0 before the first call.

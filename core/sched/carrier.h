@@ -3,10 +3,10 @@
  * Threads: the carrier's own thread, unless a function states otherwise.
  * Fails:   carrier_new returns NULL if memory runs out.
  *
- * There is one carrier for each worker, including the system thread. A carrier has one worker as its *home*,
- * but may run other workers briefly, and two carriers may exchange their homes (visit.h). So whatever belongs
- * to the OS thread, such as its id, its CPU clock or its stack, must be read through worker_carrier, and no
- * thread-local variable can identify a worker. */
+ * There is one carrier for each worker, including the worker that is called the system thread. A carrier has
+ * one worker as its *home*, but may run other workers briefly, and two carriers may exchange their homes
+ * (visit.h). So whatever belongs to the OS thread, such as its id, its CPU clock or its stack, must be read
+ * through worker_carrier, and no thread-local variable can identify a worker. */
 #ifndef SCHED_CARRIER_H
 #define SCHED_CARRIER_H
 
@@ -15,13 +15,14 @@
 /* Returns the carrier for a thread that is about to be created for `home`. The carrier is new, unless an
  * earlier thread has failed to start the worker, in which case that thread's carrier is reused. Call this
  * function on the creating thread. If the creating thread has changed its priority or affinity, the function
- * pins `home`, unless `home` is the system thread. */
+ * pins `home` to the new thread (worker_pin), unless `home` is the system thread. */
 struct carrier *carrier_new(struct worker *home);
-/* Records the calling thread's ids in `c`, and makes the thread enter its home. */
+/* Records the calling thread's ids in `c`, and records that the thread now runs its home (carrier_enter). */
 void carrier_begin(struct carrier *c);
-/* Call it when the thread has finished with its home. */
+/* Marks the carrier as ended. Call it when the thread has stopped running its home for good. */
 void carrier_end(struct carrier *c);
-/* Frees all carriers whose threads are not stuck. Call it on the thread that owns the scheduler. */
+/* Frees all carriers, except those whose threads are stuck and have therefore not called carrier_end. Call it
+ * on the thread that owns the scheduler. */
 void carrier_delete_all(struct sched *s);
 
 /* Returns the priority and affinity of the calling thread. Any thread. */
@@ -30,8 +31,8 @@ struct thread_settings carrier_read_settings(void);
 /* Sets the thread's home to the worker that the thread is running, and gives the thread that worker's
  * name. */
 void carrier_settle(struct carrier *c);
-/* Gives the name of `w` to the thread that is running `w`. Use it if a visitor has got `w` as its home, but
- * has not called carrier_settle yet. Any thread. */
+/* Gives the name of `w` to the thread that is running `w`. Use it if `w` has become the home of a thread that
+ * was visiting it (visit.h), and that thread has not called carrier_settle yet. Any thread. */
 void carrier_rename(const struct worker *w);
 /* Returns the address below which the calling thread's stack is too full to resume a coroutine, or 0 if the
  * stack's bounds are unknown. Any thread. */
@@ -88,7 +89,8 @@ static inline void worker_pin(struct worker *w)
     atomic_store_explicit(&w->is_pinned, true, memory_order_relaxed);
 }
 
-/* Any thread may call this function, but the result may be stale unless the thread holds the worker. */
+/* Any thread may call this function, but the result may be stale unless the calling thread is running the
+ * worker. */
 static inline bool worker_is_pinned(const struct worker *w)
 {
     return atomic_load_explicit(&w->is_pinned, memory_order_relaxed);

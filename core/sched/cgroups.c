@@ -14,7 +14,8 @@ bool cgroups_read_line(const char *dir, const char *name, char *line, size_t siz
     return ok;
 }
 
-/* In a container, `group` may be a path on the host, in which case only the root directory exists. */
+/* In a container, `group` may be a path on the host, in which case the group's directory does not exist, and
+ * only `root` does. */
 static void visit_upwards(const char *root, const char *group, void (*visit)(void *ctx, const char *dir),
                           void *ctx)
 {

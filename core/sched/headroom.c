@@ -19,7 +19,7 @@
 static const char *const own_keys[] = {"\nRssAnon:", "\nRssShmem:", "\nVmSwap:", NULL};
 
 /* The keys in memory.stat whose values, in bytes, add up to a group's memory. Each row is an alternative set
- * of keys. The rows are tried in order, and a row is used if the file contains the row's first key. The
+ * of keys. The rows are tried in order, and the first row whose first key is in the file is used. The
  * kernel's counts of active and inactive pages include shared memory. Unlike `anon`, those counts omit the
  * pages that a program has freed lazily. */
 static const char *const group_keys[][8] = {
@@ -66,8 +66,8 @@ static void close_group(const struct headroom *h)
     close_if_open(h->swapped_fd);
 }
 
-/* Chooses this group if its limit is the lowest so far. If no group has a limit, the program's own group is
- * chosen, because that group may get a limit later. */
+/* Makes the group in `dir` the one that `h` measures, if the group's memory limit is the lowest so far. If no
+ * group has a limit, the program's own group is chosen, because that group may get a limit later. */
 static void consider_group(void *ctx, const char *dir)
 {
     struct headroom *h = ctx;
@@ -133,7 +133,8 @@ bool headroom_is_short(struct headroom_reading node)
     return node.used > headroom_scale(node) - headroom_scale(node) / SHORT_PART;
 }
 
-/* Returns the file's text with a newline prepended, because every key begins with a newline. */
+/* Returns the file's text with a newline prepended, because every search key, such as those in own_keys,
+ * begins with a newline. */
 static const char *read_text(int fd, char text[FILE_BYTES])
 {
     ssize_t len = fd < 0 ? 0 : pread(fd, text + 1, FILE_BYTES - 2, 0);
@@ -160,7 +161,8 @@ static uint64_t used_by_group(struct headroom *h, char text[FILE_BYTES])
     static const char *const socket_keys[] = {"\nsock ", NULL};
     atomic_store_explicit(&h->socket_bytes, sum_of(text, socket_keys), memory_order_relaxed);
 
-    /* A page that has been read back from swap may still have a copy in swap. It must not count twice. */
+    /* A page that has been read back from swap may still have a copy in swap. Such a page must not be counted
+     * twice. */
     static const char *const cached_keys[] = {"\nswapcached ", NULL};
     swapped = minus(swapped, sum_of(text, cached_keys));
 
@@ -171,7 +173,8 @@ static uint64_t used_by_group(struct headroom *h, char text[FILE_BYTES])
 }
 
 /* The limit is read each time, because a container can be resized while it runs. The group's statistics may
- * lag behind the statistics of this process, so the larger of the two usages counts. */
+ * lag behind the statistics of this process, so the node's usage is the larger of the group's usage and this
+ * process's usage. */
 static void measure(struct headroom *h, uint64_t now_ns)
 {
     char text[FILE_BYTES];

@@ -5,9 +5,10 @@
  *
  * The limit is the machine's memory or the lowest limit of a control group, whichever is smaller, plus the
  * swap that the node may use. Only memory that the kernel cannot reclaim counts as used, so cached files do
- * not count. Under a group's limit, the used memory includes the store's agents and the supervised programs.
- * Without such a limit, only the memory of this OS process counts. The kernel's estimate of the machine's
- * available memory is not used, because it omits caches such as the ZFS cache. */
+ * not count. If a group's limit applies, the used memory is that of the whole group, which includes the
+ * store's agents and the supervised programs. Without such a limit, only the memory of this OS process
+ * counts. The kernel's estimate of the machine's available memory is not used, because it omits caches such
+ * as the ZFS cache. */
 #ifndef SCHED_HEADROOM_H
 #define SCHED_HEADROOM_H
 
@@ -30,7 +31,8 @@ struct headroom_reading {
     uint64_t limit, used; /* in bytes */
 };
 
-/* `h` must be zeroed. A headroom that is not open imposes no limit. */
+/* Opens the files and takes a first reading. `h` must be zeroed beforehand. A struct headroom that is not
+ * open imposes no limit. */
 void headroom_open(struct headroom *h);
 /* Like headroom_open, for a machine with the given amounts of memory and swap. `list` and `root` are passed
  * to cgroups_visit. */
@@ -54,15 +56,15 @@ bool headroom_was_short(struct headroom *h);
 
 /* True if the node is short of memory, and has no room for a server's connections to double their memory use.
  * `total` is the number of bytes that the connections use. `coming` is the number of bytes that the clients
- * can add before the server next runs, and those bytes count as used. While `total` + `coming` is small, this
- * function and headroom_refuses return false without reading any file. */
+ * can add before the server next runs, and those bytes count as used. While `total` + `coming` is less than
+ * 1/BUFFERS_PART of the limit, this function and headroom_refuses return false without reading any file. */
 bool headroom_is_tight(struct headroom *h, uint64_t total, uint64_t coming);
 /* True if the node cannot spare `bytes` for one client of a server. `total` is the size of all the server's
  * buffers, including `bytes`. A true result is counted as a refusal. */
 bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total, uint64_t coming);
 
-/* Records a refusal, which means that the node lacked memory and therefore refused, delayed or ended a
- * client, a message or durable work. */
+/* Records a refusal, which means that a client, a message or durable work was refused, delayed or ended
+ * because the node lacked memory. */
 void headroom_count_refusal(struct headroom *h);
 /* True for a while after a refusal, so that `dozor status` reports a shortage even between two bursts of
  * load. */

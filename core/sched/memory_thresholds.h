@@ -2,23 +2,26 @@
  * for each threshold. sched/headroom.c applies the thresholds to the node and its servers, and
  * vm/hooks/budget.h applies them to a worker.
  *
- * A name that ends in _PART is a divisor: 8 means an eighth. The *scale* is worker_memory_mb if that option
- * is set, and otherwise the node's limit minus its reserve. The percentages below say how much of the node's
+ * A name that ends in _PART is a divisor: 8 means an eighth. The node's *limit* is the memory use at which
+ * the kernel kills the node (headroom.h). The *scale* is worker_memory_mb if that option is set, and
+ * otherwise the node's limit minus a reserve (RESERVE_PART). The percentages below say how much of the node's
  * limit is in use. */
 #ifndef SCHED_MEMORY_THRESHOLDS_H
 #define SCHED_MEMORY_THRESHOLDS_H
 
 /* --- how much of the scale is still free --- */
 
-/* The reserve is this part of the node's limit, so it begins at 97 %. The reserve covers what the workers
- * allocate between two readings, and any memory that is not counted. */
+/* The reserve is this part of the node's limit, so the node starts to use the reserve at 97 %. The reserve
+ * covers what the workers allocate between two readings of the node's memory use, and any memory that the
+ * readings miss. */
 #define RESERVE_PART 32u
 /* The minimum size of the reserve. A small node needs this minimum, because its threads fill pages as fast as
  * those of a large node. */
 #define RESERVE_LEAST_BYTES (8u << 20)
 /* When only this part of the scale is free (85 % of the node's limit is in use), a worker surveys its heap,
- * and a server stops accepting connections and reading ahead. Both measures start this early because they
- * need time to take effect. */
+ * and a server stops accepting connections and stops reading ahead. The worker and the server react this
+ * early because their measures need time to take effect. In a *survey*, the worker collects its garbage and,
+ * if memory is still short (CROWDED_PART), finds out what is using its heap. */
 #define SHORT_PART 8u
 /* If only this part of the scale is free after a garbage collection (73 % of the node's limit is in use), a
  * worker puts children to sleep, and may refuse work. The gap between this threshold and SHORT_PART leaves
@@ -32,37 +35,39 @@
 #define REFUSING_PART 8u
 
 /* --- what is too small to matter ---
- * A healthy node may use most of its memory permanently, so a high percentage alone triggers no measure. */
+ * A healthy node may use most of its memory permanently, so a high percentage alone does not make a worker or
+ * a server react. */
 
 /* If worker_memory_mb is set, a behaviour or a message that is smaller than this part of that limit is never
  * blamed for a shortage, and never refused. */
 #define SMALL_PART 8u
 /* Without worker_memory_mb, a behaviour or a message that is smaller than this part of the free memory is
- * never blamed for a shortage, and never refused. A worker whose whole heap is that small takes no measures,
- * because the heap could still double twice. */
+ * never blamed for a shortage, and never refused. A worker whose whole heap is that small does not react to a
+ * shortage, because the heap could still double twice. */
 #define SMALL_FREE_PART 4u
-/* Even if no memory is free, a size below this part of the worker's share of the scale counts as small. The
- * sum of these sizes over all workers fits into the reserve. A size below SMALL_LEAST_BYTES always counts as
- * small, because dozor's own modules take half of that amount. */
+/* Even if no memory is free, a behaviour, a message or a heap is too small to matter if it is below this part
+ * of the worker's share of the scale. If every worker uses that much, the total still fits into the reserve.
+ * Anything below SMALL_LEAST_BYTES is always too small to matter, because dozor's own modules take half of
+ * SMALL_LEAST_BYTES. */
 #define SMALL_SHARE_PART  32u
 #define SMALL_LEAST_BYTES (2u << 20)
 /* On a node that is short of memory, an idle worker collects its garbage if its heap is larger than this. */
 #define IDLE_LEAST_BYTES (2 * SMALL_LEAST_BYTES)
-/* A server whose buffers are below this part of the limit is not the cause of a shortage. */
+/* A server is not blamed for a shortage if its buffers total less than this part of the node's limit. */
 #define BUFFERS_PART 32u
-/* The memory that a connection can use while its server is saving memory. It covers the connection's two
- * processes, one request and one short read. */
+/* The memory that a connection can use while its server is reacting to a shortage (SHORT_PART). This amount
+ * covers the connection's two processes, one request and one read of SHORT_READ_BYTES. */
 #define CONNECTION_BYTES 8192u
 #define SHORT_READ_BYTES 4096u
-/* SO_SNDBUF of a connection while its server saves memory. The kernel doubles the value, and the doubled size
- * is enough for a typical response. */
+/* SO_SNDBUF of a connection while its server is reacting to a shortage. The kernel doubles the value, and the
+ * doubled size is enough for a typical response. */
 #define SMALL_SOCKET_BYTES 16384
 /* Linux's default size of a socket's receive buffer. A client that is sending fills that buffer whenever the
- * connection's worker is late, and the node cannot prevent this. A server therefore counts the whole buffer
- * as used in advance. */
+ * connection's worker is late in reading it, and the node cannot prevent this. A server therefore counts the
+ * whole buffer as used in advance. */
 #define RECEIVE_WINDOW_BYTES (128u << 10)
-/* Together, the receive buffers count for at most this part of the limit, because thousands of clients do not
- * all fill their buffers at once. With this cap, a node that uses only half of its memory refuses no
+/* Together, the receive buffers count for at most this part of the node's limit, because thousands of clients
+ * do not all fill their buffers at once. With this cap, a node that uses only half of its memory refuses no
  * client. */
 #define RECEIVE_WINDOWS_PART 3u
 
@@ -86,12 +91,12 @@
 #define STEP_PART        64u
 #define STEP_LEAST_BYTES (128u << 10)
 /* The cost of a survey is proportional to the size of the heap, so the next survey waits until the heap has
- * grown by this part. */
+ * grown by at least this part of its size after the last survey. */
 #define SURVEY_GROWTH_PART 16u
-/* A reading is valid for one millisecond, plus one more for each FILL_BYTES_PER_MS bytes that the node can
- * allocate before it reaches the CROWDED_PART threshold. No machine provides new pages that fast, so the node
- * cannot reach the threshold sooner. A reading is valid for at most READING_MAX_MS, because the container may
- * be resized. */
+/* A reading of the node's memory use is valid for one millisecond, plus another millisecond for each
+ * FILL_BYTES_PER_MS bytes that the node can allocate before it reaches the CROWDED_PART threshold. No machine
+ * provides FILL_BYTES_PER_MS of new pages in a millisecond, so the node cannot reach the threshold sooner. A
+ * reading is valid for at most READING_MAX_MS, because the container may be resized. */
 #define FILL_BYTES_PER_MS (64u << 20)
 #define READING_MAX_MS    100u
 

@@ -21,8 +21,9 @@ static uint64_t later_of(uint64_t a_ns, uint64_t b_ns)
 
 /* --- who holds a worker --- */
 
-/* `holder` has one of the following values, or a smaller value while a visitor holds the worker. The smaller
- * value is the thread index of the visitor's home, which the sleeper may take in exchange. */
+/* `lending.holder` is one of the following values, or a thread index. A thread index means that a visitor
+ * holds the worker, and identifies the visitor's home. The sleeper may take that home in exchange for its
+ * own. */
 enum : uint32_t {
     HELD_AT_HOME = THREADS_MAX, /* held by the thread that has the worker as its home */
     HELD_BY_NOBODY,             /* the worker is lent, and has no visitor */
@@ -70,7 +71,7 @@ static bool try_to_return(struct carrier *c, struct worker *w, uint32_t visitor)
 static struct worker *take_back(struct worker *w)
 {
     for (;;) {
-        /* relaxed: change_holder confirms the value. */
+        /* relaxed: if the value is stale, change_holder fails and the loop reads the value again. */
         uint32_t holder = atomic_load_explicit(&w->lending.holder, memory_order_relaxed);
         ASSERT(holder != HELD_AT_HOME);
 
@@ -118,12 +119,13 @@ static void start_timer(struct worker *w, uint64_t delay_ns)
     ASSERT(!err);
 }
 
-/* Makes the nudge expire in about NUDGE_NS. `now_ns` may be stale. Any thread. Setting a timer can take
- * longer than several requests, so a running timer is left alone. When that timer fires too early, the
- * sleeper sets it again for the remaining time (take_nudge). */
+/* Makes the nudge expire in about NUDGE_NS. `now_ns` may be stale. Any thread. Setting the timerfd can take
+ * longer than handling several requests, so a running timer is left alone. When that timer fires too early,
+ * the sleeper sets it again for the remaining time (take_nudge). */
 static void restart_nudge(struct worker *w, uint64_t now_ns)
 {
-    /* Most visits return here without a store, so the cache line stays shared. */
+    /* Most visits return here without a store, so the cache line of `nudge_ns` stays shared between the
+     * cores. */
     if (nudge_due_ns(w) > now_ns + NUDGE_NS - BRIEF_NS)
         return;
 
@@ -151,7 +153,8 @@ static bool take_nudge(struct worker *w)
     (void)!read(w->lending.nudge, &expiries, sizeof expiries);
 
     do {
-        /* `left_ns` is huge if `due_ns` has passed, or if a test has stopped the node's clock. */
+        /* The subtraction wraps around, so `left_ns` is huge if `due_ns` has passed, or if a test has stopped
+         * the node's clock. */
         uint64_t left_ns = due_ns - uv_hrtime();
         if (left_ns > BRIEF_NS && left_ns <= NUDGE_NS) {
             start_timer(w, left_ns);
@@ -181,8 +184,8 @@ uint64_t visit_step(struct worker *w, uint64_t now_ns)
     ASSERT(worker_is_here(w));
 
     now_ns = later_of(now_ns, w->thread.now_ns);
-    /* In a tiny round, the first message is sent soon after the start. The start time therefore serves as the
-     * time of that message, which saves a clock read. */
+    /* In a round that is shorter than TINY_NS, the first message is sent soon after the round starts. The
+     * start time therefore serves as the time of that message, which saves a clock read. */
     if (l->posted_ns == 0 && l->small_round_ns < TINY_NS)
         l->posted_ns = now_ns;
 
@@ -205,7 +208,8 @@ uint64_t visit_step(struct worker *w, uint64_t now_ns)
 bool visit_may_lend(const struct worker *w)
 {
     const struct lending *l = &w->lending;
-    /* A worker that is about to stop or to renew its Lua state is not lent, because a visitor does neither.
+    /* A worker that is about to stop or to renew its Lua state is not lent, because only the worker's own
+     * thread stops it or renews the state.
      * relaxed: `stopping` is read again at the next visit. */
     bool is_ending =
         atomic_load_explicit(&w->stopping, memory_order_relaxed) || !pid_is_none(w->renews_after);
@@ -229,11 +233,11 @@ static bool may_visit(const struct carrier *c, const struct worker *w)
     return worker_is_system(w) || !worker_is_pinned(c->home);
 }
 
-/* Returns false if the caller must wake `w` instead. */
+/* Adds `w` to the workers that this thread will visit. Returns false if the caller must wake `w` instead. */
 static bool add_visit(struct carrier *c, struct worker *w, uint64_t now_ns)
 {
-    /* If `w` is already listed but its nudge has expired, the sender's current round is taking a long time,
-     * so `w` must be woken. */
+    /* If `w` is already in `c->due` but its nudge has expired, the sender's current round is taking a long
+     * time, so `w` must be woken. */
     for (uint32_t i = 0; i < c->due_count; i++)
         if (c->due[i] == w)
             return nudge_due_ns(w) != 0;
@@ -245,7 +249,8 @@ static bool add_visit(struct carrier *c, struct worker *w, uint64_t now_ns)
     return true;
 }
 
-/* Returns false if the caller must wake `w` instead. */
+/* Plans a visit to `w` after the current round of `from`. Returns false if the caller must wake `w`
+ * instead. */
 static bool plan_visit(struct worker *from, struct worker *w)
 {
     struct lending *l = &from->lending;
@@ -262,19 +267,21 @@ static bool plan_visit(struct worker *from, struct worker *w)
     if (atomic_load_explicit(&w->asleep, memory_order_seq_cst) == ASLEEP_LENT)
         return add_visit(worker_carrier(from), w, l->posted_ns);
 
-    /* relaxed: a hint. Loading first keeps the cache line shared. */
+    /* relaxed: the flag is only a hint. It is stored only if it is not set yet, so that its cache line stays
+     * shared between the cores. */
     if (!atomic_load_explicit(&w->lending.was_missed, memory_order_relaxed))
         atomic_store_explicit(&w->lending.was_missed, true, memory_order_relaxed);
     return false;
 }
 
-/* Called when the system thread has sent a message to `w` and cannot visit `w`. Counts the rounds in quick
- * succession in which that happens while `w` is idle. After WATCH_AFTER such rounds, `w` becomes the
- * watcher. */
+/* Called when the system thread has sent a message to `w` and cannot visit `w`. Counts the system thread's
+ * rounds that send such a message while `w` is idle, as long as they are less than NUDGE_NS apart. After
+ * WATCH_AFTER such rounds, `w` starts to watch the system thread (visit.h). */
 static void note_fed(struct worker *system, struct worker *w)
 {
     struct lending *l = &system->lending;
-    /* A message to the home of the system thread's visitor is not counted, because it wakes no thread.
+    /* If a visitor is running the system thread and `w` is that visitor's home, the message wakes no thread,
+     * and is therefore not counted.
      * relaxed: `turn` is only a hint. */
     if (atomic_load_explicit(&w->turn, memory_order_relaxed) != 0 || w == worker_carrier(system)->home)
         return;
@@ -364,7 +371,7 @@ static uint64_t stay(struct carrier *c, struct worker *w, uint32_t visitor, uint
 
 static uint64_t visit(struct carrier *c, struct worker *w, uint64_t now_ns)
 {
-    /* The thread that clears `asleep` must make sure that the worker runs. seq_cst: as in worker_wake. */
+    /* The thread that clears `asleep` must make sure that `w` runs. seq_cst: as in worker_wake. */
     if (atomic_exchange_explicit(&w->asleep, AWAKE, memory_order_seq_cst) == AWAKE)
         return now_ns;
 
@@ -399,7 +406,8 @@ uint64_t visit_due(struct carrier *c, uint64_t now_ns)
     if (now_ns + LOOP_EVERY_NS - BRIEF_NS >= c->home->next_loop_ns)
         c->home->next_loop_ns = 0;
 
-    /* Visits that are planned during this loop wait until the home has run another round. */
+    /* Visits that are planned during the following `for` loop wait until the thread's home has run another
+     * round. */
     for (uint32_t left = c->due_count; left > 0; left--) {
         struct worker *w = c->due[0];
         bool must_wake = is_crowded(c, now_ns) || !may_visit(c, w);
@@ -416,9 +424,9 @@ uint64_t visit_due(struct carrier *c, uint64_t now_ns)
 
 /* --- the sleeper --- */
 
-/* Returns how long the sleeper may wait, or TIME_FOREVER. Normally that is libuv's timeout, which is rounded
- * up to whole milliseconds so that timers share wakeups. After a nudge, the exact time is used instead,
- * because the rounding would delay a timer that a visit has started. The delay would be a millisecond. */
+/* Returns how long the sleeper may wait, or TIME_FOREVER. Normally the result is libuv's timeout, which is
+ * rounded up to whole milliseconds so that timers share wakeups. After a nudge, the result is the exact time
+ * until the next timer, because the rounding would add a millisecond to a timer that a visit has started. */
 static uint64_t sleep_limit_ns(const struct worker *w)
 {
     int timeout_ms = uv_backend_timeout(&w->loop);
@@ -430,7 +438,8 @@ static uint64_t sleep_limit_ns(const struct worker *w)
     return exact_ns < rounded_ns ? exact_ns : rounded_ns;
 }
 
-/* Waits for the nudge, or for an event of `loop_fd`, which may be -1. Returns true after a nudge. */
+/* Waits for the nudge, or for an event of `loop_fd`. If `loop_fd` is -1, no event ends the wait. Returns true
+ * after a nudge. */
 static bool await_nudge(struct worker *w, int loop_fd, uint64_t limit_ns)
 {
     struct pollfd fds[] = {{.fd = w->lending.nudge, .events = POLLIN}, {.fd = loop_fd, .events = POLLIN}};
@@ -495,8 +504,8 @@ bool visit_lend(struct worker *w)
         return true;
     }
 
-    /* The visitor would rename its thread only after its turn, and that turn may never end, so the thread is
-     * renamed here. acquire: pairs with sched_turn_begin. */
+    /* The visitor now has `w` as its home, but would take the name of `w` only after the current turn. That
+     * turn may never end, so the visitor's thread is renamed here. acquire: pairs with sched_turn_begin. */
     if (atomic_load_explicit(&w->turn, memory_order_acquire) != 0)
         carrier_rename(w);
     carrier_settle(c);
@@ -532,7 +541,8 @@ bool visit_watch(struct worker *w)
         return true;
     }
 
-    /* seq_cst: as in worker_wake. Both workers are marked as awake, so that producers do not wake them. */
+    /* seq_cst: as in worker_wake. Both `w` and the system thread are marked as awake, so that producers do
+     * not wake them. */
     atomic_store_explicit(&w->asleep, AWAKE, memory_order_seq_cst);
     atomic_store_explicit(&system->asleep, AWAKE, memory_order_seq_cst);
     system->next_loop_ns = 0;

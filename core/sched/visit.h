@@ -1,15 +1,16 @@
 /* visit.h - lets a thread run a sleeping worker itself, instead of waking that worker's thread.
- * Owns:    struct lending of each worker, and the list of due visits of each carrier.
+ * Owns:    struct lending of each worker, and each carrier's list of planned visits.
  * Threads: the thread that is running the worker, unless a function states otherwise.
  * Fails:   visit_init, if no descriptor is free.
  *
- * Waking a thread costs many times as much as a typical message. So a worker whose recent rounds were brief
- * *lends* itself while it sleeps, which means that another thread may run it. The worker's own thread is then
- * called the *sleeper*. A sender does not wake a lent worker, provided that the sender's recent rounds have
- * ended soon after sending their messages. Instead, the sender's thread finishes its round and then *visits*
- * the receiver, which means that it runs one of the receiver's rounds. The system thread visits and is
- * visited like any worker. A chain of requests on a lightly loaded node therefore stays on one thread. Under
- * load, rounds grow longer, and each worker runs on its own thread again.
+ * Waking a thread costs many times as much as handling a typical message. So a worker whose recent rounds
+ * were brief *lends* itself while it sleeps, which means that another thread may run it. The worker's own
+ * thread is then called the *sleeper*. Another worker that sends a message to a lent worker does not wake it,
+ * provided that the sender's recent rounds have ended soon after sending their messages. Instead, the
+ * sender's thread finishes its round and then *visits* the receiver, which means that it runs one of the
+ * receiver's rounds. The system thread visits and is visited like any worker. A chain of requests on a
+ * lightly loaded node therefore stays on one thread. Under load, rounds grow longer, and each worker runs on
+ * its own thread again.
  *
  * The sender's round or the visit may turn out to be long. A kernel timer, the *nudge*, is therefore set in
  * advance to wake the sleeper. Further visits postpone the nudge. If the sleeper wakes for any reason while
@@ -31,18 +32,19 @@
 #include "sched/state.h"
 
 /* A worker is lent only if its average round is shorter than this. Several ready workers also share one
- * thread for at most this long. A batch of 64 remote calls must take longer than this, or the two nodes would
- * take turns instead of working at the same time. */
+ * thread for at most this long. Keep this value below the time that a batch of 64 remote calls takes, or the
+ * calling node and the called node would take turns instead of working at the same time. */
 #define BRIEF_NS 30000u
-/* A sender visits only if its average time from its first message to the end of the round is shorter than
- * this. */
+/* A sender visits a receiver only if, on average, the sender's rounds end less than this long after they send
+ * their first message. */
 #define LAG_NS 250000u
-/* A sender that has other work visits only if its average round is shorter than this. With longer rounds, the
- * receiver is woken, so that it runs in parallel with the sender. */
+/* A sender that has other work to do visits a receiver only if the sender's average round is shorter than
+ * this. With longer rounds, the receiver is woken, so that it runs in parallel with the sender. */
 #define TINY_NS  8000u
 #define NUDGE_NS 1000000u
 
-/* visit_init returns 0 or a libuv error code. Call both functions while no thread is running the worker. */
+/* visit_init returns 0 or a libuv error code. Call visit_init and visit_fini while no thread is running the
+ * worker. */
 int visit_init(struct worker *w);
 void visit_fini(struct worker *w);
 
@@ -67,7 +69,7 @@ bool visit_lend(struct worker *w);
 /* True if the worker must sleep in visit_watch, and should not spin. */
 bool visit_is_watcher(const struct worker *w);
 /* Sleeps until either the loop of `w` or the system thread's loop has an event. If the system thread's loop
- * has the event, visits the system thread. Returns true if the caller must run the loop of `w`. */
+ * has an event, visits the system thread. Returns true if the caller must run the loop of `w`. */
 bool visit_watch(struct worker *w);
 
 #endif

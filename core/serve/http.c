@@ -551,8 +551,8 @@ static void refuse_as_parser(struct http *h, llhttp_errno_t failure, size_t len)
         refuse(h, HTTP_STATUS_BAD_REQUEST, llhttp_get_error_reason(&h->parser));
 }
 
-/* Returns the length of a complete head. The search for the empty line that ends the head begins in the
- * request line, because other empty lines may precede the request line. */
+/* Returns the length of a request's head, which must be complete. The search for the empty line that ends the
+ * head begins in the request line, because other empty lines may precede the request line. */
 static size_t measure_head(const struct http *h)
 {
     const uint8_t *end = memmem(h->data + h->target.at, h->parsed - h->target.at, "\r\n\r\n", 4);

@@ -202,7 +202,7 @@ void input_count(struct connection *c)
     uint64_t all = set_share(c, bytes + unanswered);
 
     /* Input that is left in the socket also counts towards the container's memory. A refused client keeps
-     * sending, so its `is_receiving` stays unchanged until the connection is closed. */
+     * sending, so the connection's `is_receiving` stays unchanged until the connection is closed. */
     size_t waiting = bytes + (bytes > 0 && holds_back(c) ? count_arrived(c) : 0);
     if (!c->was_refused)
         set_counted(&c->is_receiving, &c->options->receivers, waiting > SHORT_READ_BYTES);
@@ -314,7 +314,8 @@ static bool waits_for_handshake(const struct connection *c)
 }
 
 /* True if the next read goes straight into the input buffer. Only the rest of a long message is read that
- * way. Reserving room for a whole read after a short message would waste memory that no limit counts. */
+ * way. Reserving READ_BYTES in the buffer for the rest of a short message would waste memory that no limit
+ * counts. */
 static bool reads_in_place(const struct connection *c)
 {
     return !c->tls && c->phase == PHASE_OPEN && c->in.len >= READ_BYTES;

@@ -153,8 +153,8 @@ static uint64_t buffered_bytes(const struct serve_options *o, struct headroom *n
            atomic_load_explicit(&o->chunks.memory, memory_order_relaxed);
 }
 
-/* Returns the bytes that the clients can add to the kernel's buffers before the workers next read their
- * sockets. */
+/* Returns an estimate of how many bytes the clients can add to the kernel's buffers before the workers next
+ * read their sockets. */
 static uint64_t coming_bytes(const struct serve_options *o, struct headroom *node)
 {
     uint64_t receivers = atomic_load_explicit(&o->receivers, memory_order_relaxed);
@@ -167,9 +167,9 @@ static uint64_t connection_count(const struct serve_options *o)
     return atomic_load_explicit(&o->refs, memory_order_relaxed);
 }
 
-/* This check counts only the unread input of new connections. If it counted all buffers, a few stalled
- * clients would lock out all other clients. The host's internal listeners keep accepting, so that an
- * overloaded node can still be observed. */
+/* Of all buffered data, this check counts only the input of connections that have not been read from yet. If
+ * the check counted all buffers, a few stalled clients would lock out all other clients. The host's internal
+ * listeners keep accepting, so that an overloaded node can still be observed. */
 bool serve_must_not_accept(const struct serve_options *o, struct headroom *node)
 {
     uint64_t count = connection_count(o);

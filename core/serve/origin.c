@@ -20,8 +20,8 @@ static bool remove_prefix(struct str *text, struct str prefix)
     return true;
 }
 
-/* Returns the name in "name" or "name:port", without a final dot. Returns "localhost" for a loopback
- * address. */
+/* Returns the name in "name" or "name:port", without a final dot. Returns "localhost" for 127.0.0.1 and
+ * [::1]. */
 static struct str host_name(struct str authority)
 {
     size_t digits_at = authority.len;
@@ -37,7 +37,7 @@ static struct str host_name(struct str authority)
     return is_loopback ? LITERAL("localhost") : name;
 }
 
-/* True if `element` consists of `prefix` followed by the host name `name`. The host may be in quotes. */
+/* True if `element` consists of `prefix` followed by the host name `name`. The host name may be in quotes. */
 static bool names_host(struct str element, struct str prefix, struct str name)
 {
     if (!remove_prefix(&element, prefix))

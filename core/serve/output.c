@@ -12,14 +12,14 @@
 /* The maximum number of bytes that one turn sends from a file. The limit bounds the time that the worker may
  * wait for the disk. */
 static constexpr size_t FILE_TURN_BYTES = 1u << 20;
-/* The sizes of the pieces in which a file is read into the queue. On a plain socket, sendfile sends most of
- * the file, and a small piece is written only to find out when the socket has room again. */
+/* The sizes of the pieces in which a file is read into the send queue. On a socket without TLS, sendfile
+ * sends most of the file, and a small piece is written only to find out when the socket has room again. */
 static constexpr size_t PLAIN_PIECE_BYTES = 4096;
 static constexpr size_t TLS_PIECE_BYTES = 262144;
 
 static_assert(sizeof(uv_buf_t) == sizeof(struct iovec), "libuv documents that the two types can be cast");
 
-/* Restarts the timeouts when no write is in progress any more. */
+/* Restarts the connection's timeouts. Call this function once no write is in progress any more. */
 static void note_sent(struct connection *c)
 {
     c->active_ns = read_clock(c);
@@ -90,7 +90,8 @@ static size_t send_now(struct connection *c, const uv_buf_t *buffers, size_t cou
     if (c->tls && c->phase == PHASE_CUT)
         return 0;
 
-    /* Only the last buffer's length is passed, because a long body is always in the last buffer. */
+    /* Only the last buffer's length is passed to limit_socket, because a long body is always in the last
+     * buffer. */
     limit_socket(c, count > 0 ? buffers[count - 1].len : 0);
     ssize_t sent = c->tls ? tls_socket_try_write(c->tls, buffers, count)
                           : uv_try_write((uv_stream_t *)&c->tcp, buffers, (unsigned)count);
@@ -99,8 +100,8 @@ static size_t send_now(struct connection *c, const uv_buf_t *buffers, size_t cou
     return sent > 0 ? (size_t)sent : 0;
 }
 
-/* Returns a new array of the parts that can be written. Closes the connection if the array cannot be
- * allocated. */
+/* Returns a new array that lists the parts of the send queue that can be written now. Closes the connection
+ * if the array cannot be allocated. */
 static uv_buf_t *list_waiting(struct connection *c, size_t *count)
 {
     void *buffers = mem_zalloc(c->sendq.waiting_count, sizeof(uv_buf_t));
@@ -125,8 +126,9 @@ static size_t file_bytes(const struct sendq_file *file, size_t most)
     return file->end - file->at < most ? (size_t)(file->end - file->at) : most;
 }
 
-/* Leaves the core's section before a file is read. A disk may hang, and the watchdog can replace the worker
- * only outside the section. If the worker is replaced, the thread never returns from section_enter. */
+/* Leaves the core's section (sched/section.h) before a file is read. A disk may hang, and the watchdog can
+ * replace the worker only outside the section. If the worker is replaced, the thread never returns from
+ * section_enter. */
 static struct section *leave_section(const struct connection *c)
 {
     struct section *section = &worker_of_thread(thread_of(c))->section;
@@ -177,7 +179,8 @@ static void read_piece(struct connection *c, const struct sendq_file *file)
     buf_fini(&piece);
 }
 
-/* Sends more of the file, if all output before it has been sent. Returns true if the queue has grown. */
+/* Sends more of the file, if all output that precedes the file has been sent. Returns true if the queue has
+ * grown. */
 static bool continue_file(struct connection *c)
 {
     const struct sendq_file *file = sendq_next_file(&c->sendq);

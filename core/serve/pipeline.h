@@ -12,7 +12,8 @@
 
 /* Numbers a request, and sends it to the handler. If `parsed` has an error, the error becomes the reply, and
  * `block` may be NULL. Otherwise the request's value begins at VALUE_OFFSET in `block`. If the block is
- * large, this function takes ownership of the block's memory, which becomes the message. */
+ * large, this function takes ownership of the block's memory, and reuses that memory for the message to the
+ * handler. */
 void pipeline_call(struct connection *c, struct buf *block, const struct parsed *parsed);
 /* Replies may arrive in any order and from any process, but are written in request order. Takes ownership of
  * the message. */

@@ -11,7 +11,8 @@
  * too, and stays in its message.
  *
  * One part may be a range of a file, which takes no memory. The parts after that range are *blocked*: they
- * count as waiting, but are neither listed nor pinned until the file has been sent.
+ * count as waiting, but are not offered to the socket (sendq_list_waiting, sendq_pin) until the file has been
+ * sent.
  *
  * A part is at first waiting. It is then either consumed by a write that succeeds at once, or pinned for an
  * asynchronous write. A pinned part is neither moved nor freed until sendq_release_pinned. */
@@ -73,7 +74,7 @@ int sendq_add_tail(struct sendq *q, struct msg **take, const char *bytes, size_t
  * ownership of the descriptor, even on failure. */
 int sendq_add_file(struct sendq *q, struct sendq_file file);
 
-/* Returns the file if it is the first waiting part, and otherwise NULL. */
+/* Returns the queued file if that file is the first waiting part, and otherwise NULL. */
 const struct sendq_file *sendq_next_file(const struct sendq *q);
 /* Removes `len` bytes, which have been sent, from the start of the file's range. Closes the file if the range
  * is then empty. */

@@ -173,7 +173,7 @@ static bool on_control(struct websocket *w, const struct frame_head *h, const ui
     return true;
 }
 
-/* Only a fragmented message is collected in `message`. A message of one frame is copied straight into
+/* Only a fragmented message is collected in `w->message`. A message of one frame is copied straight into
  * `value`, and unmasked there. */
 static bool on_data(struct websocket *w, const struct frame_head *h, const uint8_t *body, struct build *value,
                     struct parsed *out)

@@ -13,8 +13,8 @@ static uint64_t combine(uint64_t first, uint64_t second)
     return hash_mix(hash_mix(first + 1) ^ second);
 }
 
-/* True if `hosts` lists the host of `text`, which must be a valid pid or ref. `hosts` has each host's id in
- * the form "/ID.", as it appears in a pid. */
+/* True if `hosts` lists the host of `text`, which must be a valid pid or ref. Each host's id appears in
+ * `hosts` as it does in a pid, in the form "/ID.". */
 static bool has_host(const char *hosts, const char *text, size_t len)
 {
     const char *slash = memchr(text, '/', len);

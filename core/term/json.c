@@ -87,7 +87,7 @@ static char *prepare_string(char *at)
 }
 
 /* Returns false if the text is short, has no escape, and has too few brackets to exceed a limit. For a long
- * text, returns true without counting the brackets, because a long text probably has many. */
+ * text, returns true without counting the brackets, because a long text probably has many brackets. */
 static bool needs_preparing(const struct reader *r, const char *text, size_t len)
 {
     if (len > SHORT_TEXT || memchr(text, '\\', len))

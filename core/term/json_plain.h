@@ -9,8 +9,8 @@
 #include "term/read.h"
 
 /* Examines the eight bytes at `s`, and returns 0 if all are plain. Otherwise the result has the high bit set
- * in the first byte that is not plain, and perhaps in later bytes. For an ASCII byte, each subtraction sets
- * the high bit only if it borrows. */
+ * in the first byte that is not plain, and perhaps in later bytes. Each subtraction below sets the high bit
+ * of an ASCII byte only if subtracting from that byte needs a borrow. */
 static inline uint64_t json_plain_mark_others(const void *s)
 {
     const uint64_t ones = 0x0101010101010101u;

@@ -155,7 +155,7 @@ static int write_list(struct buf *out, struct read *r, uint32_t count)
  * text. */
 static int write_key(struct buf *out, struct read *r)
 {
-    /* A short string has a tag of one byte, so at[1] is its first character. */
+    /* A short string has a tag of one byte, so at[1] is the string's first character. */
     bool may_be_reserved = r->end - r->at > 1 && r->at[1] == '$';
     if (!may_be_reserved && json_plain_copy_short(out, r))
         return OK;
@@ -171,8 +171,8 @@ static int write_key(struct buf *out, struct read *r)
     return err;
 }
 
-/* Writes the next key as the name of a member. Returns ERR_FORMAT, and changes nothing, if the key is not a
- * plain string. */
+/* Writes the next key as the name of a JSON object's member. Returns ERR_FORMAT, and changes nothing, if
+ * write_key rejects the key. */
 static int write_name(struct buf *out, struct read *r, bool *is_first)
 {
     size_t begin = out->len;

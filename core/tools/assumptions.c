@@ -79,7 +79,7 @@ static int store(lua_State *L)
     return 0;
 }
 
-/* field(table, name) -> like rawget, but with tab_field */
+/* field(table, name) -> the same result as rawget, but looked up with tab_field */
 static int field(lua_State *L)
 {
     stack_push(L, tab_field(tabV(L->base), strV(L->base + 1)));

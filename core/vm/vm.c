@@ -103,7 +103,8 @@ static uint64_t measure_live_heap(struct vm *vm)
             return h->measure_ns;
 
         /* A turn that runs during this collection may drop objects that are already marked, and then another
-         * collection is needed. The turns are therefore counted from the start of the collection. */
+         * collection is needed. `collected_turns` is therefore set at the start of the collection, and not at
+         * its end. */
         h->collected_turns = worker_of_thread(vm->thread)->turns;
         h->measured_bytes = h->used;
         /* A cycle that has already begun may have marked objects that are garbage by now. */
@@ -121,8 +122,8 @@ uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
 {
     budget_release_claim(&vm->memory);
     uint64_t due_ns = measure_live_heap(vm);
-    /* While a collection is in progress, the turn's announcement of large blocks stays in place. The blocks
-     * are about to be freed, so other workers should keep waiting for that memory. */
+    /* While a collection is in progress, other workers keep waiting for the last turn's large blocks
+     * (budget_await_room), because those blocks are about to be freed. */
     if (vm->memory.cycles_left == 0)
         budget_end_turn(&vm->memory);
     return due_ns != TIME_FOREVER ? due_ns : collect_when_idle(vm, idle_since_ns);
@@ -452,9 +453,10 @@ static void limit_memory(struct vm *vm)
     if (!w->is_protected && h->soft == SIZE_MAX && w->sched->headroom.is_open)
         budget_follow_node(h, w);
 
-    /* The pack's free blocks count towards the node's memory, although they are not part of any Lua heap. If
-     * the limit follows the node, the free blocks are therefore limited to a quarter of the worker's
-     * share. */
+    /* The allocator (state/pack.h) keeps some huge blocks after they are freed. Those blocks count towards
+     * the node's memory, although they are not part of any Lua heap. pack_set_limit caps those blocks at a
+     * quarter of its argument. If the memory limit follows the node's memory (hooks/budget.h), the blocks may
+     * therefore take at most a sixteenth of the worker's share. */
     pack_set_limit(&vm->pack, h->worker ? h->share / 4 : h->soft);
 }
 

@@ -96,7 +96,8 @@ static inline uint32_t load32(const char *s)
     return v;
 }
 
-/* Consumes the next value and returns true if the value equals `string`, which must have 1 to 31 bytes. */
+/* If the next value equals `string`, consumes that value and returns true. `string` must have 1 to 31
+ * bytes. */
 static inline bool skip_string(struct decoder *d, const GCstr *string)
 {
     uint32_t len = string->len;
@@ -468,7 +469,7 @@ bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
 }
 
 /* Ends the memory claim (hooks/budget.h) as soon as the value is decoded. Otherwise other workers would count
- * both the claim and the decoded value for the rest of the turn, which may be long. */
+ * the value's memory twice, as claimed and as used, for the rest of the turn. A turn may last a long time. */
 static inline void end_claim(struct vm *vm)
 {
     if (vm->memory.claimed)

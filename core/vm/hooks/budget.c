@@ -46,8 +46,9 @@ struct announced {
     size_t expected; /* the bytes that turns with earlier tickets than ours expect to allocate */
 };
 
-/* Sums up the announcements of the other workers. The expected bytes of each turn are capped at `most`. A
- * lost worker is replaced in the scheduler's list, so its announcement stops counting. */
+/* Sums up the bytes that the other workers have claimed, and the bytes that their turns expect to allocate
+ * (budget_await_room). Each turn's expected bytes are capped at `most`. A lost worker is replaced in the
+ * scheduler's list, so the lost worker's bytes are no longer included. */
 static struct announced announced_by_others(const struct memory *h, size_t most)
 {
     struct sched *s = h->worker->sched;
@@ -111,8 +112,9 @@ static void renew_announcement(struct worker *w)
     atomic_store_explicit(&w->announcement.until_ns, until_ns, memory_order_seq_cst);
 }
 
-/* A turn waits only for turns with earlier tickets, so there is neither a deadlock nor starvation. Unlike a
- * claim, the announced size is only an estimate, so it does not lower the limits of other Lua states. */
+/* The turn announces how many bytes it expects to allocate, and takes a numbered ticket. A turn waits only
+ * for turns with earlier tickets, so there is neither a deadlock nor starvation. Unlike a claim, the
+ * announced size is only an estimate, so it does not lower the limits of other Lua states. */
 void budget_await_room(struct memory *h, size_t growth)
 {
     if (!h->worker || h->has_large_block || h->claimed || growth < larger(h->step, LARGE_LEAST_BYTES))
@@ -158,9 +160,9 @@ void budget_end_turn(struct memory *h)
 /* --- following the node --- */
 
 /* Returns the soft limit for a new reading of the node's memory usage. Memory that this Lua state has freed
- * may stay resident, and can then be reused without raising that usage. On a well-filled node, the limit
- * therefore falls by no more than the usage has grown since the last reading. While the usage is growing into
- * the node's reserve, however, the limit depends on the new reading alone. */
+ * may stay resident, and can then be reused without raising that usage. If less than 1/CROWDED_PART of
+ * `scale` is free, the limit therefore falls by no more than the usage has grown since the last reading.
+ * While the usage is growing into the node's reserve, however, the limit depends on the new reading alone. */
 static size_t soft_limit(const struct memory *h, size_t node_bytes)
 {
     size_t growth = minus(node_bytes, h->node_bytes);
@@ -190,7 +192,8 @@ void budget_update(struct memory *h)
     h->node_bytes = node.used;
     budget_plan_survey(h, smaller(h->surveyed, h->used));
 
-    /* Above the limit, each step costs a collection, so the steps must not shrink with the free memory. */
+    /* While the heap is above the soft limit, each growth by `step` bytes causes a collection. In that case,
+     * `step` must not shrink as the free memory shrinks. */
     size_t step = h->used > h->soft ? h->used / STEP_PART : free_bytes / s->options.workers / 2;
     h->step = larger(smaller(step, share / STEP_PART), STEP_LEAST_BYTES);
 }

@@ -8,7 +8,8 @@
  *
  * With worker_memory_mb, the worker is abandoned (sched/watchdog_driver.h) in two cases:
  * - The heap would exceed the hard limit even after ending every process that can be ended.
- * - Code uses up the slack (the gap between the two limits) twice without reaching the hook. */
+ * - The running code uses up the slack (the gap between the soft and hard limits) twice before the Lua hook
+ *   can run memory_relieve. */
 #ifndef VM_HOOKS_MEMORY_H
 #define VM_HOOKS_MEMORY_H
 
@@ -34,8 +35,8 @@ void memory_set_limit(struct memory *h, uint64_t soft_mb);
 void memory_set_share(struct vm *vm, uint64_t bytes);
 /* Lua's allocator; ctx is the vm. */
 void *vm_alloc(void *ctx, void *p, size_t old_size, size_t new_size);
-/* Cancels any postponement, so that the next collection begins at LuaJIT's usual threshold. Call this
- * function for each new object that holds a resource. */
+/* Cancels any postponement of the next garbage collection, so that the collection begins at LuaJIT's usual
+ * threshold. Call this function for each new object that holds a resource. */
 void memory_cancel_postponement(struct vm *vm);
 /* Called from the Lua hook while a process is running. Collects garbage. Near the limit, it then puts idle
  * children to sleep. Above the limit, it ends the largest processes of one behaviour. */
@@ -79,9 +80,10 @@ static inline int memory_admit_message(lua_State *L, struct vm *vm, const struct
 void memory_note_collection(struct vm *vm, size_t before);
 
 /* Chooses one of the behaviours whose processes together keep more than memory.small. A behaviour that serves
- * connections is preferred, and otherwise the largest is chosen. All plain processes count as one behaviour.
- * Sorts `all` by behaviour and then by descending size. Returns the chosen behaviour's first entry, or NULL
- * if no behaviour qualifies. Sets `total` to the bytes that the chosen behaviour's processes keep. */
+ * connections is preferred, and otherwise the behaviour that keeps the most memory is chosen. All plain
+ * processes count as one behaviour. Sorts `all` by behaviour and then by descending size. Returns the chosen
+ * behaviour's first entry, or NULL if no behaviour qualifies. Sets `total` to the bytes that the chosen
+ * behaviour's processes keep. */
 const struct memory_user *memory_choose_group(const struct memory *h, struct memory_user *all, size_t count,
                                               size_t *total);
 

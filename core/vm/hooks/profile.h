@@ -7,7 +7,8 @@
  *
  * The timer raises the signal of interrupt.h, and the signal handler sets a hook that takes one sample.
  * interrupt.c treats that hook like a user's hook, so the watchdog takes precedence. No hook runs during a C
- * callback, so the handler then only counts the periods, and one sample is sent after the callback. */
+ * callback, so the signal handler then only counts the timer's periods, and one sample is sent after the
+ * callback. */
 #ifndef VM_HOOKS_PROFILE_H
 #define VM_HOOKS_PROFILE_H
 

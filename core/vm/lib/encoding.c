@@ -8,7 +8,7 @@
 #include "base/utf8.h"
 #include "vm/state/lib.h"
 
-/* Compiles a second copy of a function for processors with AVX2. This is disabled under TSan, because the
+/* Compiles a second copy of a function for processors with AVX2. The macro is empty under TSan, because the
  * dynamic loader runs the code that chooses a copy before TSan is initialised. */
 #if defined(__x86_64__) && !__has_feature(thread_sanitizer)
 #define ALSO_FOR_AVX2 [[gnu::target_clones("avx2", "default")]]

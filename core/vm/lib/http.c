@@ -101,8 +101,8 @@ static int http_respond(lua_State *L)
  * symbolic link. Returns the descriptor, or -1 if the file cannot be opened under these conditions.
  * Overwrites the slashes in `name`.
  *
- * openat2 could do this in one call, but an older seccomp filter may kill the node for using that system
- * call. */
+ * openat2 could open the file under these conditions in one call, but an older seccomp filter may kill the
+ * node for using that system call. */
 static int open_without_links(const char *path, char *name, struct stat *status)
 {
     int folder = AT_FDCWD, fd = -1;
@@ -141,8 +141,8 @@ static int open_plain_file(lua_State *L)
     char *own_name = mempcpy(mempcpy(path, folder, folder_len), "/", 1);
     memcpy(own_name, name, name_len + 1);
 
-    /* Leave the core's section, because a disk may hang, and the watchdog can replace a worker only outside
-     * the section. */
+    /* Leave the core's section (sched/section.h), because a disk may hang, and the watchdog can replace a
+     * worker only outside the section. */
     struct section *section = &worker_of_thread(vm_state(L)->thread)->section;
     section_leave(section, false);
     int fd = open_without_links(path, own_name, &status);

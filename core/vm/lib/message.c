@@ -227,8 +227,8 @@ static int after_addressed(lua_State *L, struct vm *vm, struct pid receiver)
     if (slot)
         return pressure_after_send(L, vm, slot);
 
-    /* The local receiver has exited, so the message has been returned. The sender yields, because the router
-     * must run to close the route. */
+    /* The local receiver has exited, so the message has been returned to the router. The sender yields,
+     * because the router must run to close the route. */
     if (nodes_is_self(&vm->shared->rt->nodes, receiver.node) && vm->running)
         return wait_hand_over(L, vm);
 

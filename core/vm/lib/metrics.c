@@ -1,6 +1,6 @@
 /* metrics.c - Lua functions for the host's metrics and work (proc/work.h), and for the connection data that
  * dozor.http needs. Metrics are passed to Lua as light userdata, because they live as long as the host. The
- * same applies to the series that metrics_series returns. */
+ * series that metrics_series returns are passed as light userdata for the same reason. */
 #include <lauxlib.h>
 #include <math.h>
 
@@ -41,7 +41,7 @@ static int metric_define(lua_State *L)
     return 3;
 }
 
-/* metric_series(metric, key) -> the series, or nothing if the metric is full */
+/* metric_series(metric, key) -> the series, or nothing if the metric has reached `max_series` */
 static int metric_series(lua_State *L)
 {
     size_t len;
@@ -92,8 +92,8 @@ static void build_series(void *b, const struct metric *m, const struct series *s
         build_number(b, metrics_get(s, cell));
 }
 
-/* The series are encoded under the lock, and converted to Lua values afterwards. Lua may raise an error, so
- * it must not run under the lock. */
+/* The series are encoded under the lock that guards all metrics, and converted to Lua values afterwards. Lua
+ * may raise an error, so it must not run under the lock. */
 static void push_series(lua_State *L, struct metric *m)
 {
     struct build b;

@@ -49,7 +49,7 @@ static enum kind table_kind(const struct check *c, const struct rule *r, const G
         names += !tvisnil(&n->val) & tvisstr(&n->key);
         others += !tvisnil(&n->val) & !tvisstr(&n->key);
     }
-    /* A table with only string keys, which is the usual case, needs no second walk. */
+    /* A table with only string keys, which is the usual case, need not be walked again by tab_measure. */
     if (names && !others && !t->asize)
         return OBJECT;
 

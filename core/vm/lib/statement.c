@@ -111,8 +111,9 @@ static int change(lua_State *L)
     return run_change(L, lib, statement_of(L));
 }
 
-/* change_value(statement, value, ...) -> the same results as `change`. `value` is a record's value. Unless it
- * is nil or false, its header, state and size are bound to the statement's last three parameters. */
+/* change_value(statement, value, ...) -> the same results as `change`. `value` is the value of a store record
+ * (record.h). Unless `value` is nil or false, its header, state and size are bound to the statement's last
+ * three parameters. */
 static int change_value(lua_State *L)
 {
     struct sqlite *lib = sqlite_of(L);
@@ -176,7 +177,8 @@ static int rows(lua_State *L)
 }
 
 /* next_row(statement, names, ...) -> SQLite's result code, and the next row if there is one. Pass the
- * statement's parameters only in the first call, and keep them alive until `finish` has been called. */
+ * statement's parameters only in the first call, and keep the parameters alive until `finish` has been
+ * called. */
 static int next_row(lua_State *L)
 {
     const struct sqlite *lib = sqlite_of(L);

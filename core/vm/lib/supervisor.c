@@ -131,8 +131,8 @@ static int load(lua_State *L)
 }
 
 /* add_load(change [, weight]) adds `change` to this node's load, and returns nothing. If `weight` is positive
- * and the change does not fit, the load stays unchanged, and the result is the packed error that refuses a
- * child of that weight. */
+ * and the change does not fit, the load stays unchanged, and the function returns a packed error, which says
+ * that the node has no room for a child of that weight. */
 static int add_load(lua_State *L)
 {
     struct rt *rt = vm_rt(L);

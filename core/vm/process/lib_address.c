@@ -235,8 +235,8 @@ static int post(lua_State *L)
     return post_to(L, to, m, tap_is_open(vm_rt(L)) ? (uint64_t)lua_tonumber(L, 5) : 0);
 }
 
-/* busy_length(pid) -> the number of messages in the mailbox, and whether it is nearly full. Returns nothing if the
- * mailbox is not busy, or if this node is stopping. */
+/* busy_length(pid) -> the number of messages in the mailbox, and whether the mailbox is nearly full. Returns
+ * nothing if the mailbox is not busy, or if this node is stopping. */
 static int busy_length(lua_State *L)
 {
     struct busy busy = pressure_examine(vm_state(L), vm_check_pid(L, 1));

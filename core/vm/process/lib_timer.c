@@ -200,9 +200,9 @@ static void sweep(struct vm *vm, const struct send_timer *added)
     }
 }
 
-/* Returns a new numeric timer handle. A handle is a number, which is cheaper than a ref, unless gets_ref is
- * true. Each Lua state counts from a different starting number, so a handle from another worker matches no
- * timer here. */
+/* Returns a new numeric timer handle. A number is cheaper than a ref, so timers have numeric handles unless
+ * gets_ref returns true. Each Lua state counts from a different starting number, so a handle from another
+ * worker matches no timer here. */
 static uint64_t next_handle(struct vm *vm)
 {
     if (!vm->last_timer)
@@ -217,7 +217,8 @@ static bool gets_ref(const struct proc *p)
     return (p->flags & PROC_DURABLE) || (p->role & ROLE_GUARDED);
 }
 
-/* Starts the timer, or holds it back until the state change is saved. Pushes the timer's handle. */
+/* Starts the timer, or, if `holds_outgoing` is true, holds the timer back until the process's state is saved.
+ * Pushes the timer's handle. */
 static int begin(lua_State *L, struct send_timer *timer, uint64_t delay, bool holds_outgoing)
 {
     struct vm *vm = vm_state(L);

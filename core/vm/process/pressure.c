@@ -54,8 +54,9 @@ static bool is_same_slot(const struct nodes *nodes, struct pid a, struct pid b)
     return a.slot == b.slot && nodes_resolve(nodes, a.node) == nodes_resolve(nodes, b.node);
 }
 
-/* True if the sender has an unanswered call from `caller`, either already taken or still in the mailbox.
- * Returns `if_unknown` if the sender has too many messages to search. */
+/* True if `caller` has made a call that the sender has not yet answered. The sender may already have taken
+ * that call, or the call may still be in the sender's mailbox. Returns `if_unknown` if the sender has too
+ * many messages to search. */
 static bool is_called_by(const struct nodes *nodes, const struct co *sender, struct pid caller,
                          bool if_unknown)
 {
@@ -102,13 +103,13 @@ static bool waits_for_sender(const struct vm *vm, struct busy busy, const struct
     if (awaited != (own | AWAITED_IN_CALL))
         return false;
 
-    /* The caller's `awaited` stays set until the caller runs again, which may be long after the reply. The
-     * code therefore checks that the call is still unanswered. */
+    /* The process `waiting` has called the sender. That process's `awaited` stays set until it runs again,
+     * which may be long after the reply. The code therefore checks that the call is still unanswered. */
     return is_called_by(&rt->nodes, sender, (struct pid){.node = table_node(waiting), .slot = waiting->index},
                         true);
 }
 
-/* Like examine, but the length is also 0 if this particular sender should not pause. */
+/* Like examine, but the result's `length` is also 0 if this particular sender should not pause. */
 static struct busy examine_for(const struct vm *vm, const struct co *co, const struct pause *pause)
 {
     struct busy busy = examine(vm, pause);
@@ -134,9 +135,10 @@ static void wait_for_check(struct vm *vm, struct co *co, struct pid receiver, ui
     const struct slot *slot = co->pause.kind == PAUSE_LOCAL ? table_slot(table, receiver.slot) : NULL;
     table_set_awaited(co->proc->slot, AWAITED_IN_PAUSE | (slot ? slot->index : 0));
 
-    /* A pause counts as progress, so that the processes that send to this sender do not consider it stuck.
-     * The exception is a pause whose chain of waits cannot be followed to its end. The processes in an
-     * undetected cycle therefore count as stuck eventually, which breaks the cycle. */
+    /* A pause counts as progress, so that other processes that send to the paused process do not consider
+     * that process stuck. However, a pause does not count as progress if table_follow_waits finds no end to
+     * the chain of processes that wait for each other. The processes in an undetected cycle therefore count
+     * as stuck eventually, which breaks the cycle. */
     if (slot && table_follow_waits(table, slot, 0))
         table_count_progress(co->proc->slot);
 
@@ -154,8 +156,8 @@ static bool begin(struct vm *vm, struct pause pause)
     /* The pause ends when the queue is shorter than `pause.length`. If each sender continued as soon as one
      * message was taken, a nearly full mailbox would stay nearly full, and the latest sender would get every
      * free place. If a local mailbox is nearly full, the sender therefore waits until a second message has
-     * been taken. A remote sender always waits for a second message, because the announced length does not
-     * include the sender's own message.
+     * been taken. A sender to another node always waits for a second message, because the length that the
+     * other node has announced does not include the sender's own message.
      *
      * The router has not counted the sender's message yet, and may forward it at once. A sender to the router
      * therefore waits only while the router's queues are longer than they were before the send. */
@@ -196,8 +198,8 @@ int pressure_give_way(lua_State *L, struct vm *vm, struct slot *receiver)
     struct pid to = {table_node(receiver), receiver->index,
                      atomic_load_explicit(&receiver->gen, memory_order_relaxed)};
 
-    /* If the receiver is busy, the sender pauses even if both are on this worker. A yield would not be
-     * enough, because the receiver may take only one message in its time slice. */
+    /* If the receiver is busy, the sender pauses even if the receiver is on the same worker. A yield would
+     * not be enough, because the receiver may take only one message in its time slice. */
     if (lua_isyieldable(L) && begin(vm, (struct pause){.kind = PAUSE_LOCAL, .to = to}))
         return wait_park(L);
 

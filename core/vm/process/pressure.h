@@ -5,7 +5,7 @@
  * - a mailbox or a vacant name on another node (cluster/busy_mailboxes.h);
  * - the queues of the worker's router (routing/router.lua).
  * Owns:    struct pause of each coroutine, and the field `awaited` of each slot.
- * Threads: the sender's worker. Values that it reads from other workers' slots are only hints.
+ * Threads: the sender's worker. Values that this module reads from other workers' slots are only hints.
  * Fails:   never. Without a pause, a full mailbox drops messages as usual. */
 #ifndef VM_PROCESS_PRESSURE_H
 #define VM_PROCESS_PRESSURE_H
@@ -55,8 +55,8 @@ bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest 
 /* Like busy_examine, for a process on any node. */
 struct busy pressure_examine(const struct vm *vm, struct pid to);
 
-/* True if the process is being stopped or moved. The process's pauses must then be rare and short, because it
- * is killed at its deadline, and any messages that it has not sent by then are lost. */
+/* True if the process is being stopped or moved. The process's pauses must then be rare and short, because
+ * the process is killed at its deadline, and any messages that it has not sent by then are lost. */
 bool pressure_has_deadline(const struct proc *p);
 
 /* Call instead of resuming a process whose `pause.kind` is set. Returns true if it is waiting again. */

@@ -165,7 +165,7 @@ struct vm_shared {
     bool hostless;      /* the state only evaluates a file (eval.h): no process and no event loop ever runs */
     uint64_t memory_mb; /* soft memory limit of each Lua state; 0: it follows the node's memory */
     /* The memory of the machine or container in bytes, divided by the number of workers, or 0 if that memory
-     * is unknown. The share is not a limit. */
+     * is unknown. This value is not a limit. */
     uint64_t memory_share;
     /* Timers of lost workers; used only by the system thread; empty when zeroed. */
     struct map inherited_timers;

@@ -111,7 +111,8 @@ function test.http(handler) end
 ---If `module` names a C behaviour and the stub is a table with `init`, the stub replaces the whole behaviour
 ---for the processes that start afterwards; this use is experimental. The stub's callbacks get the state that
 ---the stub's `init` has returned, and that state is not saved. The callbacks do not run in the child's
----process, so `dozor.self()` does not return the child's pid, and their timers do not belong to the child.
+---process, so `dozor.self()` does not return the child's pid, and timers that the callbacks start do not
+---belong to the child.
 ---
 ---The stub's functions run on the test's node. A process that calls a stubbed function waits for the result.
 ---Arguments are copied like messages, so they cannot be functions. Results may contain functions, such as the

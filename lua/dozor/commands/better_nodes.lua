@@ -7,8 +7,8 @@
 --- | local_first, local                | its supervisor's node                                            |
 --- | round_robin, least_loaded, random | the emptiest allowed node, until the counts differ by at most 1  |
 ---
---- A child with a weight moves only to a node with room. If such a child has the selector `least_loaded`, the
---- table's last row does not apply: the child moves to the node that the selector names.
+--- A child with a weight moves only to a node with room. If such a child has the selector `least_loaded`, it
+--- moves to the node that the selector names, and the last row of the table above does not apply.
 
 local cluster = require "dozor.cluster"
 local core_request = require "dozor.runtime.request"
@@ -91,8 +91,8 @@ local function has_any_load()
   return false
 end
 
---- Returns the child's weight plus the weights of its descendants on the same node, and stores that sum in
---- `child.room_needed`.
+--- Returns the child's weight plus the weights of its descendants that run on the child's node. Also stores
+--- the sum in `child.room_needed`.
 ---@param plan table see `node_with_room`
 ---@param child { id: string, node: string, weight: integer?, room_needed: integer? }
 ---@return integer

@@ -19,8 +19,8 @@ local TAKEN_AS_TEXT = "dozor: --where compares %s with the text `%s`; give each 
 local function trimmed(text) return text:match "^%s*(.*%S)" or "" end
 
 --- Splits a line into conditions. A new condition begins at each field name that is followed by an operator,
---- except inside a quoted value. A value may therefore contain spaces without being quoted. For a blank line,
---- the result is a single invalid condition.
+--- except inside a quoted value. A space alone does not end a condition, so an unquoted value may contain
+--- spaces. For a blank line, the result is a single invalid condition.
 ---@return string[]
 local function split(line)
   local texts, at = {}, line:lower():match "^%s*where%s+()[%a_]" or 1
@@ -38,8 +38,8 @@ local function split(line)
   return texts
 end
 
---- Parses a JSON number, boolean or string. Other text is returned unchanged, as a string. If that other text
---- begins with a double quote, however, the result is nil.
+--- Decodes `text` if it is a JSON number, boolean or string. Otherwise returns nil if `text` begins with a
+--- double quote, and `text` itself if it does not.
 local function value_of(text)
   local is_json, value = pcall(json.decode, text)
   local kind = is_json and type(value)
@@ -64,8 +64,9 @@ local function condition_of(text)
   return { trimmed(field), operator, value }
 end
 
---- Rewrites a condition of the dashboard's search as a value of --where, which accepts only double quotes.
---- Returns nil and a message if the condition has a likely mistake that --where would accept as a string.
+--- Converts one condition from the syntax of the dashboard's search to the syntax of --where. The search
+--- accepts single quotes around a value, but --where accepts only double quotes. Returns nil and a message
+--- for a likely mistake, such as the number `5,800`, which --where would silently treat as a string.
 ---@return string?, string?
 local function option_of(text, is_first, is_last)
   local head, rest = text:match "^([^<>=]*[<>=]+%s*)(.*)$"
@@ -86,7 +87,7 @@ local function option_of(text, is_first, is_last)
 end
 
 --- Parses a line of the dashboard's search. Returns its conditions, and the same conditions written as values
---- of --where. Raises a usage error that quotes the invalid condition.
+--- of --where. If a condition is invalid, raises a usage error that quotes that condition.
 ---@param line string
 ---@return dozor.Condition[]
 ---@return string[] options
@@ -102,9 +103,9 @@ function M.of_search(line)
   return conditions, options
 end
 
---- Parses the values of --where. Everything after the operator is the value to compare with, and never begins
---- another condition, because a script may put any text there. Prints a warning if the dashboard's search
---- would parse the same text differently.
+--- Parses the values of --where. Each is exactly one condition. All the text after the first operator is the
+--- operand, even if it looks like another condition, because a script may put any text there. Prints a
+--- warning if the dashboard's search would parse the same text differently.
 ---@param client dozor.control.Client
 ---@return dozor.Condition[]
 function M.of_option(client)

@@ -73,7 +73,8 @@ end
 ---@param client dozor.control.Client
 function M.status(client)
   local report = report_for(client)
-  -- Only this command reports the state "starting", because a start should not cause an alert or an event.
+  -- Only `dozor status` changes the state to "starting". Alerts and events do not use this state, because
+  -- starting the cluster should not trigger them.
   if report.state == "healthy" and reports.is_starting(report) then report.state = "starting" end
   if client.options.json then
     client.json(report)

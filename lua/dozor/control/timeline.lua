@@ -245,8 +245,7 @@ function M.without_duplicates(events)
     local is_repeated = key and seen[key] == event.type
 
     -- When two nodes connect, each reports that the other has joined. Only the report about the newer node is
-    -- kept. An incarnation is the time at which a node started, so the older node has the smaller
-    -- incarnation.
+    -- kept. A node's `incarnation` is its start time, so the older node has the smaller `incarnation`.
     local is_older = key and event.reason == "joined" and event.incarnation < (incarnations[event.node] or 0)
     if not (is_reported or is_repeated or is_older) then kept[#kept + 1] = event end
     if key and not is_older then seen[key] = event.type end

@@ -37,7 +37,8 @@ end
 M.for_callers = new_gate(1000)
 M.for_scans = new_gate(500)
 
---- Lets as many waiting starts begin as the limit allows. They count as running from now on.
+--- Lets as many waiting starts begin as the limit allows. Each start counts as running as soon as it is
+--- woken.
 local function admit(gate)
   while gate.running < gate.limit and not gate.line:is_empty() do
     gate.running = gate.running + 1

@@ -19,8 +19,8 @@ local MAX_WEIGHT = 1e9 -- as in core/proc/table.h
 local reservations = {} ---@type table<string, { weight: integer, from: string }> by the unit's key
 
 --- Returns a child's weight. The weight comes from the child's listed spec, from the template, or, for a
---- dynamic child, from the spec `with`. The share has not validated `with` yet, so an invalid weight counts
---- as 0.
+--- dynamic child, from the spec `with`. The share (this node's part of the shared supervisor) has not
+--- validated `with` yet, so the weight may be invalid. An invalid weight counts as 0.
 ---@param registration dozor.coordinator.Registration
 ---@param id string|false
 ---@param with? any[]|dozor.ChildSpec
@@ -113,7 +113,7 @@ function M.reserve(key, weight, from)
   return refusal
 end
 
---- Frees the room that is reserved for moves from a node.
+--- Frees the room that this node has reserved for units that were to move here from the node `moves.from`.
 ---@param moves { from: string, keys: string[]? } without `keys`, all moves from the node `from` are cancelled
 function M.cancel(moves)
   for _, key in ipairs(moves.keys or util.sorted_keys(reservations)) do

@@ -260,8 +260,8 @@ immediate.forget_registration = registrations.forget
 ---@return { cause: dozor.Error? }
 function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
 
--- The cancellation runs as a task, because tasks begin in the order of their requests. If it ran as an
--- immediate operation, the cancellation could overtake the "refusal" request that reserves the room.
+-- `cancel_reservations` runs as a task, because tasks begin in the order of their requests. As an immediate
+-- operation, it could overtake the "refusal" request that reserves the room.
 waiting.cancel_reservations = capacity.cancel
 waiting.place_listed = directory.place_listed
 waiting.start = directory.start_for_peer
@@ -379,9 +379,9 @@ immediate.note_reload = expiry.note_reload
 immediate.count_restarts = restart_counts.update
 waiting.stop = registrations.stop_everywhere
 
---- Refuses a child's spec with a weight while the supervisor is shared with a node whose version of dozor
---- does not know weights. After a failover, that node would be responsible for some children with weights. It
---- would reject their specs, so those children would stay down.
+--- Refuses a child spec that has a weight if any node that shares the supervisor runs a version of dozor
+--- without support for weights. After a failover, the older node would be responsible for some children with
+--- weights. That node would reject their specs, so those children would stay down.
 local function check_weight_is_known(asked)
   if not capacity.has_weights(asked.with) then return end
   local older = peers.nodes_with(asked.name, function(peer) return not peer.knows_weights end)[1]

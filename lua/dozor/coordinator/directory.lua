@@ -250,8 +250,8 @@ local function place(request, own_refusal)
     load_error = load_error or outcome.load_error
     if outcome.expects_room then expects_room = true end
 
-    -- A lack of room takes precedence over other causes, because the unit can wait for room. If a node is
-    -- merely unavailable, for example because it is draining, its refusal is not reported as the cause.
+    -- A lack of room takes precedence over other causes, because the unit can wait for room. A refusal from a
+    -- node that is merely unavailable, such as a draining node, is not reported as the cause.
     if errors.unplaced_weight(outcome.cause) then
       cause, full_nodes = outcome.cause, util.append(full_nodes or {}, { profile.node })
     elseif outcome.cause.code ~= "no_available_node" and not full_nodes then
@@ -454,9 +454,9 @@ local function locate_free(registration, operation, request, seen)
   return place(request)
 end
 
---- Starts the unit on this node without looking up its record first. If the claim is refused, the outcome has
---- the field `seen`. Returns nil if this node has no room for the unit, because the unit is then probably
---- running on another node already.
+--- Starts the unit on this node without looking up its record first. If the claim is refused, the outcome's
+--- field `seen` holds the result of a look-up of the record. Returns nil if this node has no room for the
+--- unit, because the unit is then probably running on another node already.
 ---@return dozor.coordinator.Outcome?
 local function start_blindly(request)
   request.progress.token = "blind"

@@ -1,5 +1,5 @@
---- eviction.lua - makes room on a node that has reached `max_children`, by putting the child that has been
---- idle longest to sleep.
+--- eviction.lua - makes room on a node that has reached `max_children`. It finds the child that has been idle
+--- longest, and puts that child to sleep.
 ---
 --- Only the child itself knows when it was last used. The coordinator keeps each supervisor's candidates in a
 --- heap, ordered by `used_at`. `used_at` is the last use that the coordinator knows of, so the child may have
@@ -145,9 +145,9 @@ local function evict_one(name)
   return has_room, attempts
 end
 
---- Called when a search has ended. Lets the next start in line begin its search. However, the failed searches
---- may together have asked as many children as the supervisor has on this node. All starts in line are then
---- refused, because each of them would only ask the same children again.
+--- Called when a search has ended. Normally lets the next start in line begin its search. But if the failed
+--- searches have together asked at least as many children to sleep as the supervisor has on this node,
+--- refuses all starts in line, because their searches would only ask the same children again.
 ---@param searches dozor.coordinator.Searches
 local function pass_on(searches, name)
   local line = searches.line

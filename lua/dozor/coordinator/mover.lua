@@ -118,8 +118,8 @@ end
 
 local function knows_weights(peer) return peer.knows_weights end
 
---- Calls `move(...)`, and then tells the other nodes to cancel their reservations for the units, even if
---- `move` has raised an error.
+--- Calls `move(...)`, and then tells the other nodes to cancel their reservations for the units in `list`,
+--- even if `move` has raised an error.
 ---@param list dozor.coordinator.Unit[]
 local function with_reservations(list, move, ...)
   for _, unit in ipairs(list) do
@@ -408,8 +408,8 @@ local function move_unit(unit, options)
   if missed_saves.first(options.saves) then return { kind = "no_node", cause = missed_saves.CAUSE } end
   if not units.begin_operation(unit, "move") then return end
 
-  -- If the unit must stop, its next node needs room only for the unit itself, even if the unit's children
-  -- will then be pending.
+  -- If the unit must stop on this node, the destination needs room only for the unit's own weight. The unit's
+  -- children may then be left pending for lack of room.
   local request = request_for(unit, options.cause)
   if not options.must_stop then request.weight = weight_with_children(unit) end
   local excluded = util.merge({ [core.node()] = options.leaves }, options.excluded or {})

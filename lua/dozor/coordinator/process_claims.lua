@@ -237,7 +237,7 @@ function M.on_down(ref, reason)
   by_monitor[ref] = nil
 
   -- A process that exited before it got its record has run no code, so its exit does not count as a crash.
-  -- The record keeps the crash mark only if it already had that mark before the claim.
+  -- The record stays marked as crashed only if it was already marked before this claim.
   if reason == "noproc" then claim.has_run = claim.follows_crash end
 
   local _, must_clean_up = claims.step(claim, "exit", reason)

@@ -236,9 +236,9 @@ local function await_scan(key, registration)
   end
 end
 
---- Keeps requesting the start of a unit until the unit runs, no node has room for it, or a start fails. If a
---- start fails, returns the error. Later attempts are left to scan.lua, which finds the unit by the desired
---- state in the unit's record.
+--- Repeatedly requests the start of a unit. Stops when the unit is running, when no node has room for it, or
+--- when a start fails. If a start fails, returns the error. Later attempts are left to scan.lua, which finds
+--- the unit by the desired state in the unit's record.
 ---@param registration dozor.coordinator.Registration
 ---@param id string|false
 ---@param revives? true|"undo" see dozor.coordinator.Asked

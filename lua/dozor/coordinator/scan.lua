@@ -638,7 +638,8 @@ function M.unmatched(name)
   return found
 end
 
---- Returns the weights of the always-on units that this node cannot start for lack of room, by key.
+--- Returns a table that maps a unit's key to its weight, for each always-on unit that this node cannot start
+--- for lack of room.
 ---@return table<string, integer>
 function M.without_room()
   local weights = {}

@@ -488,8 +488,9 @@ function M.refusal(request)
 end
 
 --- Like `refusal`, for a unit that is about to move here. If this node is at `max_children`, this function
---- tries to put an idle child to sleep, and waits for the result. It does not do so for a rebalance. Room for
---- the unit's weight is reserved before that wait, because the unit's old node may be lost during the wait.
+--- tries to put an idle child to sleep, and waits for the result. No child is put to sleep for a rebalance.
+--- Room for the unit's weight is reserved before the wait. If the unit's old node were lost during the wait,
+--- nothing would cancel a reservation that was made afterwards.
 ---@param request dozor.coordinator.Request
 ---@return dozor.Error?
 function M.refusal_of_move(request)
@@ -700,7 +701,8 @@ local function start_dynamic(unit, request, record)
 
   local with = dynamic_args_or_spec(unit, request)
   if not unit.registration.template then
-    -- The room was taken for the spec in the request, but the record may contain a spec with another weight.
+    -- The node's load includes the weight of the spec in the request, but the record may contain a spec with
+    -- another weight.
     local refusal = capacity.reweigh(unit, capacity.weight_of(unit.registration, unit.id, with))
     if refusal then return { kind = "declined", cause = refusal } end
     unit.spec = with
@@ -779,7 +781,8 @@ local function make_always_on(unit, request)
   local old_weight = unit.weight or 0
   local weight = unit.spec and capacity.weight_of(unit.registration, unit.id, with) or old_weight
 
-  -- The share may reject the new spec, so the larger of the old and new weights is counted during the call.
+  -- The share may reject the new spec, so the larger of the old and new weights counts towards the node's
+  -- load until the share has replied.
   local refusal = capacity.reweigh(unit, math.max(weight, old_weight))
   if refusal then
     M.end_operation(unit)
@@ -806,8 +809,8 @@ local function make_always_on(unit, request)
 end
 
 --- After an update, applies the new weights of the listed children and of the template to the node's load,
---- even if the load then exceeds the capacity. A child that the update removes keeps its weight until it has
---- stopped.
+--- even if the load then exceeds the capacity. A child that the update removes still counts towards the load
+--- until that child has stopped.
 ---@param registration dozor.coordinator.Registration
 function M.refresh_weights(registration)
   for _, unit in claims.each() do

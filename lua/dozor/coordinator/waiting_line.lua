@@ -1,6 +1,6 @@
 --- waiting_line.lua - a queue of tasks that wait for a limited resource, and are woken one at a time, oldest
---- first. A condition (runtime/tasks.lua) is no substitute, because it wakes all its tasks at once. Admitting
---- n tasks in small groups would then take O(n^2) wakeups.
+--- first. A single condition variable (runtime/tasks.lua) would wake all waiting tasks at once, so admitting
+--- n tasks in small groups would take O(n^2) wakeups.
 
 local tasks = require "dozor.runtime.tasks"
 

@@ -179,8 +179,8 @@ local function gave_up_of(ended, path)
   return { path = ended.path, at = ended.at, reason = text.line(text.cause(cause), 200) }
 end
 
---- Returns search results, keyed by path, for the children and supervisors named `word` that are gone but
---- that some node still remembers.
+--- Finds the children and supervisors named `word` that no longer exist, but that some node still remembers.
+--- Returns them as search results, keyed by path.
 local function departed(word)
   local found = {}
   local function add(path, ended)

@@ -413,10 +413,10 @@ local WORKFLOW_ACTIONS = { retry = true, cancel = true }
 --- Runs an action of `dozor workflows` on one workflow, or on all the workflows that the query `entities`
 --- lists for the same parameters. Returns nil for an unknown action.
 ---
---- With `dry_run`, this function only counts the workflows, and also returns a condition named `bound`.
---- Passing `bound` to a later call excludes the workflows that have begun since the dry run. That call can
---- also pass the dry run's count as `counted`. The action is then refused if more than `counted` workflows
---- match.
+--- With `dry_run`, this function changes no workflow. It returns the number of matching workflows, and a
+--- search condition named `bound`. Passing `bound` to a later call excludes the workflows that have begun
+--- since the dry run. The later call can also pass the dry run's count as `counted`. The action is then
+--- refused if more than `counted` workflows match.
 ---@param action string
 ---@param params table<"to"|"status"|"where"|"bound"|"dry_run"|"counted", string?>
 function M.act_on_workflows(action, params)

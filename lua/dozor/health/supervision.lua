@@ -117,7 +117,7 @@ local function lacks_node(cause) return type(cause) == "table" and cause.code ==
 local function is_recent(since) return not since or core.wall_ms() - since < AWAITS_NODE_MS end
 
 --- Reports one problem for all the children that fit on no node, because the remedy is the same for all of
---- them. During a node's restart, the problem's severity is only `info`. Returns a table that maps each
+--- them. While a node is restarting, the problem's severity is only `info`. Returns a table that maps each
 --- supervisor's path to the number of its always-on units that lack room.
 ---@param failures dozor.coordinator.Failure[] including the failures of children that start on demand
 ---@return table<string, integer>

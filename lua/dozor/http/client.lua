@@ -216,8 +216,8 @@ local function header_lines(headers)
     lines = lines .. name .. (value:find "%S" and ": " .. value or ";") .. "\n"
   end
 
-  -- Libcurl offers compression by default. A server could then apply the range to the compressed body, so a
-  -- request for a range asks for no compression.
+  -- By default, libcurl tells the server that it accepts compression. The server could then apply a Range
+  -- header to the compressed body, so a request with a Range header asks for an uncompressed body.
   if headers.range and not headers["accept-encoding"] then lines = lines .. "accept-encoding: identity\n" end
 
   for name, value in pairs(DEFAULT_HEADERS) do

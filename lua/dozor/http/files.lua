@@ -100,9 +100,9 @@ end
 --- Opens a file inside the folder, or returns nil. Only a regular file is opened for reading. The file is
 --- closed automatically if the process is killed.
 ---
---- The file is first located with O_PATH, which avoids the side effects of a real open: a FIFO does not
---- block, and closing the descriptor releases none of SQLite's locks. A symbolic link could be redirected
---- after the file has been checked, but the descriptor always refers to the checked file.
+--- The file is first opened with O_PATH, to check its location and its type. Unlike a normal open, this does
+--- not block on a FIFO, and closing the descriptor releases none of SQLite's locks on the file. The
+--- descriptor keeps referring to the checked file, even if a symbolic link is redirected after the check.
 local function open(folder, name)
   local root = uv.fs_realpath(folder) -- resolved for each request, because a deployment may change a link
   if not root then return nil end
@@ -130,7 +130,7 @@ end
 --- Like `open`, but only for the usual case: a regular file whose path below the folder has no symbolic link.
 --- `name` is then the file's real path, so the resolved path needs no second check.
 local function open_plain(folder, name)
-  -- Leave this name to `open`, which checks whether the file belongs to a store.
+  -- A name that contains ".db" may be a file of an SQLite store. Leave it to `open`, which checks for that.
   if name:lower():find(".db", 1, true) then return nil end
 
   local fd, size, mtime_sec, mtime_nsec, ctime_sec, ctime_nsec = core.open_plain_file(folder, name)

@@ -29,7 +29,8 @@ function M.decode(text)
   return form, lists
 end
 
---- Returns a function that adds to a total, and raises `too_large` once the total exceeds `limit`.
+--- Returns a function that adds its argument to a running total. That function raises `too_large` once the
+--- total exceeds `limit`.
 ---@return fun(amount: integer)
 local function counter(limit, what)
   local total = 0
@@ -75,7 +76,7 @@ function M.receive(read, boundary, limits, on_file)
     if part.name ~= "" then return begin_file(part) end
 
     -- If the user has chosen no file in a file input, a browser sends a part with no file name and no
-    -- content. The file is therefore begun only when data arrives.
+    -- content. `begin_file` is therefore called only when data arrives.
     local append
     return function(data)
       append = append or begin_file(part)

@@ -93,8 +93,8 @@ local function part_of(head)
   local parameters = parameters_of(headers["content-disposition"] or "")
   if not parameters.name then refuse "has a part without a name" end
 
-  -- RFC 2388 nested the files of one field in a single part. Such a part is refused, because it would
-  -- otherwise be treated as a text field.
+  -- The obsolete RFC 2388 put all the files of one field into a single part of the type multipart/mixed. Such
+  -- a part is refused, because it would otherwise be treated as a text field.
   local name, content_type = file_name_of(parameters), headers["content-type"]
   if not name and (content_type or ""):lower():find "^multipart/mixed" then
     refuse "has several files in one part; send each as a part of its own"

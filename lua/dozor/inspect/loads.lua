@@ -1,9 +1,9 @@
 --- loads.lua - the loads of all nodes, for a command that plans several moves or starts.
 ---
 --- A node reserves no room for a child of an ordinary supervisor, or for a move that is only planned. If a
---- command asked the node about the children of a drain one by one, the node would accept every child that
---- fits by itself, even if the children do not fit together. The command must therefore add up the weights
---- that it has assigned to each node.
+--- command asked a node separately whether each child fits, the node would accept every child that fits by
+--- itself, even if the children do not fit together. The command must therefore add up the weights that it
+--- has assigned to each node.
 
 local cluster = require "dozor.cluster"
 local nodes = require "dozor.control.nodes"
@@ -15,8 +15,8 @@ local M = {}
 ---@field capacity? integer
 ---@field room number the capacity minus the load, or infinite; a command updates it as it plans
 
---- Asks the nodes for their loads, because the load in a node's record is only an estimate. A node that runs
---- an older version, or that does not reply, counts as having no room.
+--- Asks the nodes for their loads, because the load that `cluster.nodes` reports is only an estimate. A node
+--- that runs an older version of dozor, or that does not reply, counts as having no room.
 ---@return table<string, dozor.inspect.Load> by node id
 function M.read()
   local loads = {}

@@ -17,10 +17,11 @@ local function is_users_function(value)
   return type(value) == "function" and debug.getinfo(value, "S").source:find "^@" ~= nil
 end
 
---- Lists the modules and behaviour files that this worker has loaded. Returns a list of the values that these
---- files have returned, a table that maps each value to its file's title, and a function that adds an entry
---- to both. The title of dozor's own modules is false. Those modules come first in the list, so that memory
---- that a user's file shares with dozor is attributed to dozor.
+--- Lists the modules and behaviour files that this worker has loaded. Returns three results: a list of the
+--- values that these files have returned; a table that maps each value to its file's title (the name shown to
+--- the operator); and a function that adds an entry to both the list and the table. dozor's own modules have
+--- `false` instead of a title. They come first in the list, so any memory that they share with a user's file
+--- is attributed to dozor.
 local function list_files()
   local values, title_of, users = {}, {}, {}
 

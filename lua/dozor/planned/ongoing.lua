@@ -2,8 +2,9 @@
 --- progress, and which children a command has interrupted here.
 ---
 --- A command that restarts children registers with the process "@operations" of every node. That process runs
---- only while such a command is running. When the process ends, it stores the time in a setting, so that a
---- check can read the time without waiting. The command skips a node that replies too slowly.
+--- only while such a command is running. When the process ends, it stores the current time in a runtime
+--- setting, which a health check can read without waiting. If a node replies too slowly, the command does not
+--- register with that node.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"

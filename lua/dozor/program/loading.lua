@@ -1,10 +1,10 @@
 --- loading.lua - tells a pool whether the programs of a new member are still loading.
 ---
---- A program without a readiness probe counts as started as soon as it runs. If the program has a protocol,
---- it counts as loaded once it has read from its input. The pool cannot ask the member whether the program
---- has loaded, because the member's behaviour may wrap `program` and define its own messages. The pool asks a
---- *reporter* instead. A reporter is a hidden process. Its name contains the pid of its *owner*, the process
---- that runs the program.
+--- A program without a readiness probe counts as started as soon as it runs. If the program receives messages
+--- on its input (it has a `protocol`), it counts as loaded only once it has read from its input. The pool
+--- cannot ask the member whether the program has loaded, because the member's behaviour may wrap `program`
+--- and define its own messages. The pool asks a *reporter* instead. A reporter is a hidden process. Its name
+--- contains the pid of its *owner*, the process that runs the program.
 
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
@@ -49,7 +49,8 @@ function M.start_reporter(has_read)
   checks_of[owner][has_read] = true
 end
 
---- Returns the reporters of `member`, and of the processes that `member` is linked to or monitors. Waits.
+--- Returns the reporters of `member`, and of the processes that `member` is linked to or monitors. Suspends
+--- the caller while `member` is inspected.
 ---@param member dozor.Pid
 ---@return dozor.Pid[]
 function M.reporters_of(member)
@@ -65,8 +66,8 @@ function M.reporters_of(member)
   return reporters
 end
 
---- Asks the reporters, and returns true if one of their programs is running but has not read from its input
---- yet. Waits.
+--- Calls each reporter and waits for its reply. Returns true if one of the reporters' programs is running but
+--- has not read from its input yet.
 ---@param reporters dozor.Pid[]
 ---@return boolean
 function M.is_any_loading(reporters)

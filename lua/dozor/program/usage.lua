@@ -23,7 +23,7 @@ function M.add(program)
   list:set(program.pid, labels)
 end
 
---- Removes the gauge that lists the programs from `all`, and returns that gauge's series.
+--- `all` is a list of metrics. Removes the gauge LIST from it, and returns that gauge's series.
 ---@param all dozor.inspect.Metric[]
 local function take_list(all)
   for i, metric in ipairs(all) do
@@ -56,8 +56,8 @@ function M.measure(unit)
   return found
 end
 
---- Removes the gauge that lists the programs from `all`. In its place, adds metrics for the CPU time and
---- memory of each program that is a supervised child. May wait.
+--- `all` is a list of metrics. Replaces the gauge LIST in it with metrics for the CPU time and memory of each
+--- program that is a supervised child. May wait.
 ---@param all dozor.inspect.Metric[]
 function M.export(all)
   local list = take_list(all)

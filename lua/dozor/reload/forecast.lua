@@ -48,7 +48,8 @@ end
 ---@return string[]
 function M.predict(steps)
   local weighted = {}
-  -- A child gives up its room when it moves. In a restart, only a unit of a shared supervisor keeps its room.
+  -- A child gives up its room when it moves. It also gives up its room when it restarts, unless it is a unit
+  -- of a shared supervisor.
   local gives_up_room = {}
   for _, step in ipairs(steps) do
     for _, change in ipairs(step.changes) do

@@ -15,8 +15,9 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 M.RETRY_MS = 200 -- the peers are asked at most this often, however many children wait for the file
--- Other questions to "$home" wait while the peers are being asked, so this limit is below the default
--- `start_timeout_ms`.
+-- The longest time that this node waits for its peers to answer one round of questions. "$home" answers no
+-- other request meanwhile, and a starting child may be waiting for such an answer. This time is therefore
+-- shorter than the default `start_timeout_ms`.
 local LONGEST_ROUND_MS = 4000
 local POLL_MS = 20
 local RACE_ATTEMPTS = 10
@@ -82,8 +83,9 @@ function M.probe(root)
   return objection
 end
 
---- When a node asks to create the file, the peers remember that node, and from then on create no file without
---- its answer. This node therefore asks only after a probe has found no objection.
+--- When a node asks to create the file, the peers remember that node, and from then on they create no file
+--- unless that node has answered them. This node therefore asks to create the file only after `probe`, which
+--- changes nothing, has found no objection.
 local function try_to_create(root)
   local objection = M.probe(root)
   if objection or not one_file.obstacle() then return objection end
@@ -93,7 +95,8 @@ local function try_to_create(root)
   return objection
 end
 
---- Sleeps before another attempt. Returns early if a node that shares this folder has created the file.
+--- Sleeps for `time_ms` between two attempts to create the file. Returns early if a node that shares this
+--- folder has created the file.
 ---@param time_ms number
 function M.pause_for_file(time_ms)
   local deadline = core.now() + time_ms
@@ -118,7 +121,8 @@ function M.claim(root)
   return objection
 end
 
---- Makes the next attempt ask the peers again. Call it when a node has connected or has been lost.
+--- Discards the cached objections, so that the next `probe` or `claim` asks the peers again. Call this
+--- function when a node has connected or has been lost.
 function M.forget_objections() recent = {} end
 
 return M

@@ -1,18 +1,20 @@
 --- occupancy.lua - tracks how full a worker's router is, and decides which messages the router accepts and
 --- when senders must pause.
 ---
---- A route is either *working* or *stuck*. Senders pause while the working routes fill more than half of the
---- room that the stuck routes do not use. No sender pauses for a stuck route. A route becomes stuck when both
---- of these conditions hold:
+--- A *route* is the router's state for one address, including the queued messages (router.lua). A route is
+--- either *working* or *stuck*. The room that stuck routes do not use is available to the working routes, and
+--- senders pause while more than half of that room is filled. No sender pauses for a stuck route. A route
+--- becomes stuck when both of these conditions hold:
 ---   - The route has delivered nothing for `core.stuck_ms`.
 ---   - The route's child has failed to start, or no other route's backlog has moved in that time.
 ---
---- Stuck routes may use the room up to LIMIT. A reserve above that limit is only for working routes, so the
---- backlog of one child does not cause the messages for other children to be dropped.
+--- Stuck routes may queue messages until the router holds LIMIT bytes. Only working routes may use the
+--- RESERVE bytes above that limit, so the backlog of one child does not cause the messages for other children
+--- to be dropped.
 ---
---- A message that has come back from an exited process is always accepted, and takes no room from new
---- messages. Each such message was in a mailbox before, so the mailbox limits bound the total size of these
---- messages.
+--- When a process exits, its unhandled messages come back to the router. Such a message is always accepted,
+--- and takes no room from new messages. Each such message was in a mailbox before, so the mailbox limits
+--- bound the total size of these messages.
 
 local core = require "dozor.core"
 local progress = require "dozor.routing.progress"
@@ -25,7 +27,7 @@ if core.worker_memory_mb > 0 then -- the queues must leave most of the memory to
 end
 local RESERVE = LIMIT / 4
 
---- The most routes that may be resolved at once.
+--- The most routes whose process the router may be looking up or starting (*resolving*) at once.
 M.MAX_RESOLVING = 100000
 
 -- All sizes are in bytes. A message counts as at least SMALLEST_MESSAGE, and a route that is being resolved
@@ -37,8 +39,8 @@ local RESOLVING_SIZE = math.floor((LIMIT + RESERVE) / M.MAX_RESOLVING)
 -- A delivery counts as progress of a backlog only if the route has been using room for at least this long. A
 -- message that only passes through the router does not show that a backlog is moving.
 local BACKLOG_AGE_MS = 1000
--- Concurrent starts take turns, so even the first of many starts finishes late. For each start that is under
--- way, the backlogs therefore get this much extra time before they count as stuck.
+-- Children that start concurrently take turns, so even the first of many starts finishes late. For each start
+-- that is under way, the backlogs therefore get this much extra time before they count as stuck.
 local MS_PER_START = 0.3
 
 --- The fields of a route that this module owns. They are nil or 0 while the route takes no room.
@@ -132,11 +134,13 @@ function M.fill()
 end
 
 --- Tells the core whether senders must pause. Returns true if the working routes fill more than half of their
---- room. The router must then call this function regularly, and look for routes that have become stuck.
+--- room. While the result is true, the router must call this function regularly, and look for routes that
+--- have become stuck.
 ---
---- A pausing sender adds a message whenever `length` has fallen, so `length` leaves out the messages that
---- have come back from an exited process. If `length` included them, senders would add a new message for each
---- of them that is delivered. Each crash of a receiver would then leave the queues fuller by a whole mailbox.
+--- The core also gets `length`, the number of queued messages, and a pausing sender may add one message each
+--- time that `length` falls. `length` leaves out the messages that have come back from an exited process.
+--- Otherwise, senders would add a new message whenever such a message is delivered. Each crash of a receiver
+--- would then leave the queues fuller by a whole mailbox.
 ---@param resolving integer the routes that are being resolved
 ---@return boolean
 function M.report(resolving)

@@ -74,9 +74,9 @@ function M.note_holder(node)
   one_file.set_holders { node }
 end
 
---- True if `node` has opened this node's file. Only the list of the file's users can prove that. Equal paths
---- are no proof, because two containers can have different files at one path. Equal store ids are no proof
---- either, because the copies of a project have the same store id.
+--- True if `node` has opened this node's file. The only proof is the list of the nodes that have opened the
+--- file (see `users.includes`). Equal paths are no proof, because two containers can have different files at
+--- one path. Equal store ids are no proof either, because the copies of a project have the same store id.
 ---@param node string
 ---@return boolean?
 function M.uses_own_file(node)
@@ -144,9 +144,9 @@ end
 
 local function has_file() return one_file.APPLIES and one_file.is_here() end
 
---- If this node has the file, tells the peer so. Also notes whether the peer uses PostgreSQL. A peer on
---- PostgreSQL would start any child. If the file is in use, this node therefore takes a lease in the file, so
---- that the peer gets no lease.
+--- If this node has the SQLite file, tells the peer so. Also notes whether the peer uses PostgreSQL. Such a
+--- peer would start any child, even one whose state is in the file. If the file is in use, this node
+--- therefore takes a lease in the file, which keeps that peer from getting a lease.
 local function greet(node)
   local facts =
     M.facts_of(node, has_file() and { holder = core.node(), store_id = one_file.store_id() } or {})

@@ -31,7 +31,8 @@ function M.is_stuck(progress, position, allowance_ms)
   return idle_ms(progress, position) >= core.stuck_ms + (allowance_ms or 0)
 end
 
---- Like `is_stuck`, with `core.slow_ms`. A writer waits for a slow reader only if the queue is nearly full.
+--- Like `is_stuck`, but with the time limit `core.slow_ms`. A writer should wait for a slow reader only if
+--- the queue is nearly full.
 ---@param progress dozor.routing.Progress
 ---@param position number
 ---@return boolean

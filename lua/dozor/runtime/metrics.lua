@@ -54,8 +54,8 @@ local function key_of(metric, labels)
   local names = metric.labels
   if labels == nil and not names[1] then return "" end
 
-  -- `check_labels` has a loop, which would end LuaJIT's trace. It is therefore skipped if the table contains
-  -- only the metric's first label.
+  -- The loop in `check_labels` would end LuaJIT's trace, so the check is skipped if `labels` contains only
+  -- the metric's first label.
   local name = type(labels) == "table" and next(labels)
   if name ~= names[1] or next(labels, name) ~= nil then check_labels(metric, labels) end
 

@@ -79,8 +79,9 @@ end
 --- processes that exist but have not run yet.
 local HELPERS_AT_ONCE = 64
 
---- Runs `fn` in `count` internal processes on this worker, and returns their pids. Only the last start of
---- each batch is awaited, so if memory runs out, an earlier process can end without having run `fn`.
+--- Runs `fn` in `count` internal processes on this worker, and returns their pids. This function waits only
+--- for the last process of each batch to start. If memory runs out, the batch's other processes can therefore
+--- end without having run `fn`.
 ---@param fn function
 ---@param count integer
 ---@return dozor.Pid[]

@@ -21,8 +21,8 @@ local function is_list_of_names(value)
   return true
 end
 
---- Splits the name of a field in a query or an index, such as "address.city". Raises `bad_argument`. The
---- names are written into SQL, which is safe only because of this check.
+--- Splits a field name of a query or an index, such as "address.city", at its dots. Raises `bad_argument` if
+--- the name is invalid. Field names are written into SQL, which is safe only because of this check.
 ---@param argument string
 ---@param name any
 ---@return string[]
@@ -101,8 +101,9 @@ local function check_checkpoints(argument, behavior)
   end
 end
 
---- Checks the fields of a behaviour that concern its saved state, and publishes its `history.redact`. Raises
---- `bad_argument`.
+--- Checks the fields of a behaviour that concern its saved state, and raises `bad_argument` if one is
+--- invalid. Also makes the names in `history.redact` known to every worker, so that the dashboard can redact
+--- those fields.
 ---@param what string names the behaviour in the message
 ---@param behavior table
 function M.check(what, behavior)

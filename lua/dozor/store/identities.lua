@@ -29,7 +29,8 @@ local metatable_of, is_custom = debug.getmetatable, metatables.is_custom
 --- The class of each metatable that stands in for a missing or a protected one. The next save keeps it.
 local stand_ins = setmetatable({}, { __mode = "k" })
 
---- The note from self_index.lua for each metatable in `stand_ins`. The next save keeps this note too.
+--- Maps each metatable in `stand_ins` to its note, which says which metatables in its chain were their own
+--- `__index` (self_index.lua). The next save writes the note back unchanged.
 local stand_in_notes = setmetatable({}, { __mode = "k" })
 
 -- --------------------------------------------------------------------------------------------------- walk --

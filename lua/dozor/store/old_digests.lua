@@ -1,9 +1,9 @@
 --- old_digests.lua - recognises digests that were saved by dozor 1.2.0 or earlier, for values that contain
 --- pids or refs.
 ---
---- Those versions hashed a pid or a ref as a plain string if they did not know its host. The store does not
---- say which hosts they knew, so this module tries the possible sets of hosts. Call this module only after
---- the usual digest has not matched.
+--- Those versions hashed a pid or a ref as a plain string if the node did not know the host that is named in
+--- that pid or ref. The store does not say which hosts the node knew, so this module tries the possible sets
+--- of hosts. Call this module only after the usual digest has not matched.
 
 local core = require "dozor.core"
 local util = require "dozor.runtime.util"
@@ -12,9 +12,10 @@ local M = {}
 
 local MAX_SETS = 512 -- enough for all subsets of 9 hosts, or for all subsets of up to two among 31 hosts
 
--- These limits bound the bytes that one search hashes. For a state of up to 128 KiB, all MAX_SETS sets are
--- tried; for a state of 1 MiB, only 64 are. The limit for a message is lower, because a client can cause that
--- search at will, by repeatedly sending a message that conflicts with a request id.
+-- A search hashes the value once for each set of hosts that it tries. These limits bound the total bytes that
+-- one search hashes. For a state of up to 128 KiB, all MAX_SETS sets are tried; for a state of 1 MiB, only 64
+-- are. The limit for a message is lower, because a client can cause that search at will, by repeatedly
+-- sending a message that conflicts with a request id.
 local STATE_SEARCH_BYTES, MESSAGE_SEARCH_BYTES = 64 * 1024 * 1024, 2 * 1024 * 1024
 local BYTES_PER_VALUE = 4
 

@@ -1,7 +1,7 @@
 --- one_file.lua - the rules that give a cluster of `dozor up` at most one SQLite file. A node opens the file
---- in its folder in only two cases: the file has records and is not a copy of another machine's file, or all
---- nodes that the node knows have agreed. Nodes in other folders never open a store.
---- routing/file_creation.lua carries the questions between the nodes.
+--- in its folder in only two cases. Either the file has records and is not a copy of another machine's file,
+--- or all the other nodes that this node knows have agreed that it may. Nodes that run in a folder without
+--- the cluster's file never open a store. routing/file_creation.lua carries the questions between the nodes.
 ---
 --- A folder remembers what it knows in notes beside NAME.db:
 ---   NAME.db.here       says that the file is the cluster's, even if the file is empty or does not exist yet.
@@ -146,17 +146,18 @@ end
 
 local function host_of(node) return node:match "@(.*):" end
 
---- Returns the line that identifies the file in NAME.db.here, or nil if there is no file. All machines that
---- mount the file's volume compute the same line, but a copy of the file gives a different line.
+--- Returns the "as" line for NAME.db.here, which identifies the SQLite file. Returns nil if the SQLite file
+--- does not exist. All machines that mount the file's volume compute the same line, but a copy of the file
+--- gives a different line.
 local function identity_line()
   local stat = require("luv").fs_stat(path_of "")
   return stat and ("as %.0f %d.%09d\n"):format(stat.ino, stat.birthtime.sec, stat.birthtime.nsec)
 end
 
---- True if the file may be an outdated copy of another machine's file. That is so if every node that the note
---- names as an opener is a listed node on another machine, and nothing shows that those nodes opened this
---- file rather than its original. This node then asks its peers for the cluster's file, as if it had no file.
---- Raises `overloaded` if no descriptor is free.
+--- True if the file may be an outdated copy of another machine's file. The file counts as a copy if every
+--- "by" line of `note` names a known node on another machine, and nothing shows that those nodes opened this
+--- very file. This node then asks its peers for the cluster's file, as if it had no file. Raises `overloaded`
+--- if no descriptor is free.
 ---@param note string the text of NAME.db.here
 local function may_be_copy(note)
   local identity = identity_line()
@@ -167,7 +168,8 @@ local function may_be_copy(note)
     if host_of(node) == host_of(layout().id) or not M.is_known(node) then return false end
 
     -- Some shared file systems give each machine its own inode numbers, so a different identity line does not
-    -- prove that the file is a copy. Check the list of the file's users too.
+    -- prove that the file is a copy. The file is not a copy if `node` is in the list of the nodes that have
+    -- opened this very file.
     local is_user, err = users.includes(path_of "", node)
     descriptors.check(err)
     if is_user then return false end
@@ -222,8 +224,8 @@ function M.store_id()
   return (require("dozor.store.sqlite.engine").read_file(path_of "", core.store_prefix, read_id))
 end
 
---- Notes that the file exists, so that the node does not create it again if it is deleted. Also notes which
---- node has opened which file, so that another machine can recognise a copy.
+--- Notes that the file exists, so that a deleted file is not created again. Also notes this node's id and the
+--- file's identity line, so that another machine can recognise a copy.
 function M.note_opened()
   local old = M.APPLIES and patiently(read, ".here")
   if not old then return end

@@ -1,4 +1,5 @@
---- self_index.lua - restores the `__index` that a constructor gives its class.
+--- self_index.lua - when a saved object is loaded, restores the `__index` that the object's constructor would
+--- have set on its class.
 ---
 --- Many constructors run `self.__index = self`. In a new Lua state, no constructor has run yet, so a restored
 --- object would lack its methods and its defaults. A record therefore notes which metatables were their own
@@ -36,8 +37,8 @@ function M.note(metatable)
   return depths[1] and depths or nil
 end
 
---- Sets the `__index` of each metatable that the note lists to that metatable itself, unless the metatable
---- already has an `__index`.
+--- Runs `mt.__index = mt` for each metatable `mt` whose depth is in `note`, unless `mt` already has an
+--- `__index`.
 ---@param metatable table
 ---@param note integer[]
 function M.restore(metatable, note)

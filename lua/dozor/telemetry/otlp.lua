@@ -13,7 +13,8 @@ end
 
 local function field(number, bytes) return string.char(8 * number + 2) .. varint(#bytes) .. bytes end
 
---- Returns an ExportTraceServiceRequest. The node's id is read each time, because the script may set it.
+--- Returns an encoded ExportTraceServiceRequest. The node's id is read for each request, because the user's
+--- script may set the id.
 ---@param resource table<string, string>
 ---@param spans string the encoded spans, from `core.take_spans`
 ---@return string

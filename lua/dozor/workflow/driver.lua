@@ -449,9 +449,10 @@ local function unknown_step(journal, name)
   }
 end
 
---- Returns the error for a retry that lacks the option `signals`, although the failed run has taken signals
---- in the steps to be repeated. The option has no default, because the right choice depends on the signal. A
---- payment must count again in the new run, but an approval may have been meant only for the old results.
+--- Returns the error for a retry that needs the option `signals` but lacks it. The option is needed if the
+--- steps to be repeated took signals in the failed run. It has no default, because the right choice depends
+--- on the signal. For example, the new run must receive a payment again, but an approval may have been meant
+--- only for the failed run's results.
 local function undecided_signals(name, taken)
   local others = taken[2] and (" and %d more"):format(#taken - 1) or ""
   local text = "a retry from the step '%s' would discard the signal '%s'%s, which the failed run has taken; "

@@ -88,7 +88,8 @@ function M.is_partial_batch(step)
 end
 
 --- Returns the run's last step if that step has this name and `is_partial_batch` is true for it. A retry from
---- that step keeps the children that have succeeded, because no later step can have compensated them.
+--- that step keeps the results of the children that have succeeded, because there is no later step that could
+--- have undone their work.
 ---@param name string
 ---@return dozor.workflow.Row?
 function Journal:partial_batch(name)
@@ -96,9 +97,9 @@ function Journal:partial_batch(name)
   if M.is_partial_batch(last) and last.name == name then return last end
 end
 
---- Finds the last step with this name, and returns the rows that a replay needs for all earlier steps. If the
---- named step is a `partial_batch`, the rows of its successful items are included too. The rows are shallow
---- copies, for use in another run. Returns nil if no step has this name.
+--- Finds the last step with this name, and returns the rows that a replay needs for all earlier steps. If
+--- `partial_batch` returns the named step, the rows of that step's successful children are included too. The
+--- rows are shallow copies, for use in another run. Returns nil if no step has this name.
 ---@param name string
 ---@return dozor.workflow.Row[]?
 function Journal:rows_before(name)

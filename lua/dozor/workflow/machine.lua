@@ -62,9 +62,9 @@ function M.new(now)
   return { dozor_run = run }
 end
 
---- Returns the time at which a workflow that has not been started is deleted, with its messages. Like a
---- finished workflow, it is kept for the longer of two times: the current `keep_ms`, and the `keep_ms` that
---- applied when its last message came.
+--- A workflow can receive messages before it is started. Returns the time at which such a workflow is
+--- deleted, with its messages. Like a finished workflow, it is kept for the longer of two periods: the
+--- current `keep_ms`, and the `keep_ms` that applied when its last message came.
 ---@param run dozor.workflow.Run
 ---@param keep_ms? number nil keeps the workflow
 ---@return number
@@ -246,9 +246,10 @@ function M.begin_next_run(decision, input, version, waiting)
   end
 end
 
---- `begin_next_run` gives the waiting signals new numbers. Returns the new number of the last waiting signal
---- whose current number is at most `number`. If there is no such signal, the result is one less than the
---- first new number.
+--- Translates a signal number of the current run into the numbering of the next run, in which
+--- `begin_next_run` renumbers the waiting signals. Returns the new number of the last waiting signal whose
+--- current number is at most `number`. If there is no such signal, the result is one less than the first new
+--- number.
 local function renumbered(run, waiting, number)
   local count = 0
   for _, signal in ipairs(waiting) do
@@ -257,8 +258,9 @@ local function renumbered(run, waiting, number)
   return run.last_signal + count
 end
 
---- Continues a failed workflow in a new run, which gives the repeated steps new keys. A cancellation stays in
---- effect. If the step that raised the cancellation is repeated, that step raises it again.
+--- Continues a failed workflow in a new run, in which the repeated steps get new idempotency keys. A
+--- cancellation stays in effect. If the step that raised the cancellation is repeated, that step raises it
+--- again.
 ---@param decision dozor.workflow.Decision
 ---@param old dozor.workflow.Journal the failed run's journal, whose waiting signals may be changed
 ---@param rows dozor.workflow.Row[] the rows that the new run keeps
@@ -289,8 +291,9 @@ function M.begin_rerun(decision, old, rows, request)
   end
   append(decision, { type = "retry", from = request.name, signals = request.signals })
 
-  -- The step is opened here with its old hash, which forces the replay to ask for the same list of children
-  -- as the failed run did. Otherwise, the items of a changed list would get the kept results of other inputs.
+  -- If the retried step ran a list of children and only some of them succeeded, their results are kept. The
+  -- step is then opened here with the hash of its old arguments, which forces the replay to ask for the same
+  -- list. Otherwise, a changed list would get results that were computed for other inputs.
   local batch = old:partial_batch(assert(request.name))
   if not batch then return end
   run.step, workflow.step = steps.new(batch, decision.now), batch.name

@@ -37,9 +37,9 @@ export let changed = () => {}
 export const onChange = fn => { changed = fn }
 
 /**
- * Sets or removes the URL's parameter `access`. Every link of the page inherits that parameter. When a link
- * is opened in a new tab, the new tab can therefore choose a saved key that has no more rights than this
- * tab's key.
+ * Sets or removes the URL's parameter `access`, which says what rights this tab's access key has. Every link
+ * of the page inherits the parameter. A link that is opened in a new tab can therefore use a saved key that
+ * has no more rights than this tab's key.
  */
 function markAccess(access) {
   const search = access ? `?access=${access}` : ''
@@ -49,8 +49,8 @@ function markAccess(access) {
 const slotOf = access => access ? `key-${access}` : 'key'
 
 /**
- * Moves the key from the URL into the tab's own storage. A tab without a key falls back on a saved key: the
- * last key that the node has accepted for the `access` in the tab's URL.
+ * Moves the access key from the URL into the tab's own storage. If the tab has no key, uses the key that
+ * `rememberKey` has last saved for the value of the URL's parameter `access`.
  */
 function takeKey() {
   const given = /[?&]key=([^&]*)/.exec(location.search)?.[1] // percent-encoded, as the node accepts it
@@ -67,8 +67,9 @@ let isKeyNew = /[?&]key=/.test(location.search)
 const key = takeKey()
 
 /**
- * Saves the URL's key for new tabs, once the node has accepted it. Pages on other ports of the host cannot
- * read this origin's storage.
+ * Saves the access key that came in the URL, so that new tabs can use it. Called once the node has accepted
+ * the key. The key is safe from pages on other ports of the same host, which cannot read this origin's
+ * storage.
  */
 function rememberKey() {
   const access = state.now.is_read_only && 'read'
@@ -178,8 +179,8 @@ function addRates(now) {
 }
 
 /**
- * Remembers the listed supervisors for the search. Once a node is lost, no other node knows the children of
- * its supervisors.
+ * Remembers the supervisors that the page has listed, so that the search can still find their children after
+ * a node is lost. The other nodes do not know the children of a lost node's supervisors.
  */
 function rememberTrees() {
   for (const tree of list(state.now.supervisors)) {

@@ -165,9 +165,9 @@ const lostNodes = () => list(state.now.nodes).filter(node => node.status === 'lo
 const lossOf = node => `${node.name} was lost at ${clock(node.since)} (${node.reason})`
 
 /**
- * Returns rows for the children that match `text` and belong to a supervisor that the page has seen, but that
- * has since disappeared. A supervisor is included only if it has disappeared because its node was lost, or
- * because of a reported problem.
+ * Searches the supervisors that the page has listed earlier and that have since disappeared. Returns rows for
+ * their children that match `text`. A supervisor is searched only if its node was lost, or if it has
+ * disappeared because of a reported problem.
  */
 function goneRows(text, found) {
   return [...state.seen.values()].filter(tree => !treeOf(tree.path)).flatMap(tree => {

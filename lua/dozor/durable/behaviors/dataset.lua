@@ -29,14 +29,14 @@ local M = { version = 1, durable = { "value" } }
 local POLL_MS = 5000 -- the child answers each poll within this time, even if nothing has changed
 local CALL_MS, RETRY_MS = 2 * POLL_MS, 500
 local IDLE_MS = 60000 -- a copy is dropped after a whole period of this length without a read
--- Clients cannot forge this message, because JSON has no boolean keys.
+-- Clients cannot forge the message ANSWER, because its key is a boolean, which JSON cannot express.
 local ANSWER = { [true] = "answer" }
 
 -- ---------------------------------------------------------------------------------------------- the child --
 
--- Each value has a unique tag. A counter would not work, because its numbers would repeat after the state has
--- been restored or forgotten. The tag is not saved, because the record may have been changed while the child
--- was stopped.
+-- Each version of the dataset's value has a unique tag, by which the child recognises an outdated copy. A
+-- counter would not work, because its numbers would repeat after the state has been restored or forgotten.
+-- The tag is not saved, because the record may have been changed while the child was stopped.
 function M.init() return { tag = dozor.unique_id(), polls = {} } end
 
 --- Replies to all waiting polls. The followers (see `follow`) poll again at once, and so fetch any new value.
@@ -106,9 +106,10 @@ local function poll(address, copy)
   end
 end
 
---- The body of a follower, the process that keeps a worker's copy current. A follower is a plain process. If
---- a behaviour's handler made the poll, a stopping node would wait for that poll. A follower is also hidden,
---- so that it neither keeps the host running nor counts as a part of the first reader's work.
+--- The body of a follower, the process that keeps a worker's copy current. A follower is a plain process
+--- rather than a behaviour, because a stopping node would wait for a handler that is polling. A follower is
+--- also a hidden process, so it neither keeps the host running nor counts as work of the process that first
+--- read the dataset.
 local function follow(address, copy)
   -- The next test must not find this copy, but the test runner kills only the processes that are not hidden.
   -- The follower therefore links to a visible process, and exits when that process is killed.
@@ -135,9 +136,9 @@ end
 
 local function is_kept(copy) return copy and dozor.alive(copy.keeper) end
 
---- Returns a copy whose keeper has begun to fetch the value. `spawn` waits, so several readers may be in this
---- function at once. They all receive the copy that the first reader has created, so the worker fetches the
---- value only once.
+--- Returns this worker's copy, after its `keeper` process has begun to fetch the value. `spawn.hidden`
+--- suspends its caller, so several readers may be in this function at once. They all receive the copy that
+--- the first reader has created, so the worker fetches the value only once.
 local function begin_copy(address)
   local copy
   check.text("address", address)
@@ -154,7 +155,7 @@ end
 
 --- Returns this worker's copy of the value, or nil if no value has been put. The caller must not change the
 --- copy. If the worker has no copy, this function waits for the value, and may raise the errors of
---- `dozor.call`. That happens only at the first read, and after a minute or two without any read.
+--- `dozor.call`. The worker lacks a copy only at the first read, and after a minute or two without any read.
 ---@param address dozor.Address
 ---@return any
 function M.get(address)

@@ -103,10 +103,10 @@ local function listed_in_missed_roots(word)
   return found
 end
 
---- Returns the history of a name that no longer exists: the exit record of its supervisor, and the events of
---- the children that match the name. `withdrawn` names the root supervisor of the path, if that root is a
---- shared supervisor that has stopped on this node. `listed` contains the children of that name that the
---- specs of exited supervisors list.
+--- Returns what this node remembers about `args.word`, the id or path of a child or supervisor that no longer
+--- exists. `ended` describes the exit of a supervisor above it, and `events` has the events of the matching
+--- children. `withdrawn` names the first supervisor in the path, if that is a shared supervisor that has
+--- stopped on this node. `listed` has the matching children from the specs of supervisors that have exited.
 ---@param args { word: string, limit: integer }
 ---@return { events: dozor.Event[], ended: dozor.inspect.EndedRoot?, withdrawn: string?, listed: table[] }
 function M.departed(args)

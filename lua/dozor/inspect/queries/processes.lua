@@ -79,7 +79,7 @@ local function sample()
 end
 
 --- Adds each external program's memory or CPU time to the score of the dozor process that runs the program.
---- If such a process is not in `list` yet, it is appended, but at most `limit` processes are appended.
+--- Also appends up to `limit` such processes that are not in `list` yet.
 ---@param scores table<dozor.Pid, number>
 local function add_programs(list, scores, limit)
   for _, info in ipairs(list) do
@@ -146,8 +146,8 @@ end
 ---@field child? string its path, if it is supervised
 
 --- Returns the top processes, ranked by mailbox, memory, handled (messages per second) or cpu. An external
---- program's usage is attributed to the process that runs the program. In a ranking by memory, `modules` has
---- the sizes of the large modules, in bytes.
+--- program's usage is attributed to the process that runs the program. In a ranking by memory, the result's
+--- field `modules` has the sizes of the large modules, in bytes.
 ---@param args { by: string, limit: integer }
 ---@return { count: integer, list: dozor.inspect.RankedProcess[], silent: integer, modules: table? }
 function M.processes(args)

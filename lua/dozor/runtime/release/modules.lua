@@ -366,8 +366,9 @@ local function observe_ffi()
   local own_globals = debug.getfenv(observe_ffi)
 
   function ffi.cdef(text, ...)
-    -- User code may have taken the FFI from `package.loaded` without calling `require`, so the worker is also
-    -- pinned here, unless the caller is one of dozor's own modules.
+    -- User code may have taken the FFI from `package.loaded` without calling `require`, and foreign code may
+    -- have thread-local state. The worker is therefore pinned to its OS thread here too, unless the caller is
+    -- one of dozor's own modules.
     local caller = debug.getinfo(2, "f")
     if not caller or debug.getfenv(caller.func) ~= own_globals then core.pin_worker() end
 

@@ -7,8 +7,8 @@ ffi.cdef 'int dozor_flock(int fd, int operation) __asm__("flock");'
 
 local M = { SH = 1, EX = 2, NB = 4, UN = 8 } -- LOCK_SH and so on
 
---- Calls flock(2). Returns 0, or -1 with the cause in `ffi.errno()`. Without NB, the call may block the whole
---- thread.
+--- Calls flock(2). Returns 0, or -1 with the cause in `ffi.errno()`. Unless `operation` includes the flag NB
+--- (non-blocking), the call may block the whole thread.
 ---@param fd integer
 ---@param operation integer
 ---@return integer

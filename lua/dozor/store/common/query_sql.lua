@@ -116,8 +116,8 @@ local function has_state(dialect)
   return ("nullif(header, '%s') IS NOT NULL"):format(dialect.build)
 end
 
---- Returns the SQL terms that select a supervisor's children. They form the condition of the supervisor's
---- partial indexes, so every query repeats them.
+--- Returns the SQL terms that select a supervisor's children. The supervisor's partial indexes have these
+--- terms as their WHERE clause, so every query must repeat the terms to use those indexes.
 local function children_of(dialect, supervisor)
   local range = key_range(dialect, dialect.key, supervisor)
   return { range, dialect.has_no_slash(#supervisor + 2), has_state(dialect) }

@@ -277,7 +277,7 @@ local function open_for_queries(settings)
 
   function engine.close()
     if db then db:close() end
-    -- Close `fd` after the connection, because closing it releases SQLite's locks on the file.
+    -- Close `fd` after the connection, because closing any descriptor of the file releases SQLite's locks.
     if fd then luv.fs_close(fd) end
     db, fd = nil, nil
   end

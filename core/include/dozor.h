@@ -187,8 +187,8 @@ typedef struct dz_host_options {
      * the reason "runaway". The maximum is one day, and 0 means no limit. With the default,
      * DZ_MAX_TURN_DEFAULT, the limit is 10000, and a turn on a shared worker may use 3000 ms of CPU time. */
     uint64_t max_turn_ms;
-    /* The soft limit on each worker's Lua memory, at most 1048576. The default is 0, which makes the limit
-     * follow the free memory of the container or machine. */
+    /* The soft limit on each worker's Lua memory, at most 1048576. With the default of 0, the limit
+     * depends on how much memory is free in the container or machine. */
     uint64_t worker_memory_mb;
     /* Experimental: a minor release may ignore this field. How long an idle thread spins before sleeping, at
      * most 1 s. Default 20 */

@@ -168,20 +168,6 @@ local function setting(results, names)
   return "**Placeholders: these figures come from a shortened test run, and say nothing about speed.**\n" .. text
 end
 
---- Builds the capacity planning table, which shows the load that one database can sustain.
-local function capacity(results)
-  local body = {}
-  for _, entry in ipairs {
-    { "service", "write_per_s", "changes of many children, with automatic request ids (`service-write`)" },
-    { "service", "once_per_s", "changes with request ids (`service-write-id`)" },
-    { "service", "hot_per_s", "changes of one child (`service-hot`)" },
-    { "entity-wake", "wakes_per_s", "children woken from sleep (`entity-wake`)" },
-  } do
-    body[#body + 1] = { entry[3], amount(evaluate({ trial = entry[1], figure = entry[2] }, results), "/s") }
-  end
-  return markdown({ "load", "measured" }, body)
-end
-
 --- Replaces the text between <!-- bench:NAME --> and <!-- /bench --> with blocks[NAME].
 local function fill(path, blocks)
   local text = assert(shell.read(ROOT .. path))
@@ -235,7 +221,7 @@ end
 --- Regenerates the tables and the chart from results.json. A table of which it has no row stays as it is.
 function M.render()
   local results = dozor.json.decode((assert(shell.read(RESULTS), RESULTS .. " does not exist")))
-  local blocks = { setting = setting(results, sorted_keys(results.versions)), capacity = capacity(results) }
+  local blocks = { setting = setting(results, sorted_keys(results.versions)) }
   local versions = setting(results, { "Node.js + pg", "OTP", "PostgreSQL" })
   for _, section in ipairs(rows.sections) do
     if has_results(section, results) then

@@ -114,8 +114,9 @@ static bool find(struct dz_host *host, const struct spawn *s, struct c_selector 
     return found;
 }
 
-/* Calls the selector with the spawn's arguments, { nodes, child_id, weight }. Returns true if the selector
- * chose a node, whose id is then in `out`. Otherwise `out` contains the reason for the failure. */
+/* Calls the selector with the arguments in `s->args`, which are { nodes, child_id, weight }. Returns true if
+ * the selector chose a node, whose id is then in `out`. Otherwise `out` contains the reason for the
+ * failure. */
 static bool choose(struct dz_host *host, const struct c_selector *selector, const struct spawn *s, char *out)
 {
     uint32_t count = 0;

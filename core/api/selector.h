@@ -1,4 +1,5 @@
-/* selector.h - selector functions written in C: dz_host_register_selector and its weighted form.
+/* selector.h - selector functions written in C: dz_host_register_selector and
+ * dz_host_register_weighted_selector.
  * Threads: any. */
 #ifndef API_SELECTOR_H
 #define API_SELECTOR_H

@@ -108,8 +108,8 @@ bool dz_reader_number(dz_reader *reader, double *out)
     struct read r = cursor(reader);
     uint32_t n;
 
-    /* The reader's last value is left to read_any_number, because the inline code does not call
-     * conversion_advance. */
+    /* The last value of a reader is passed to read_any_number, which calls conversion_advance. That call is
+     * needed if the reader is at the end of a converted copy of a table (api/conversion.h). */
     if (!out || !read_usual_uint(&r, &n) || r.at == r.end)
         return read_any_number(reader, out);
 

@@ -84,7 +84,7 @@
     X(ERR_SUPERSEDED, -37, "superseded", "superseded by a newer instance")                                   \
     /* The operation is not available under `dozor test` or `dozor sim`. */                                  \
     X(ERR_SIMULATION, -38, "not_in_simulation", "not available under the simulator")                         \
-    /* An allocation failed, a worker exceeded `worker_memory_mb`, or the node is full.  */                  \
+    /* An allocation failed, a worker exceeded `worker_memory_mb`, or the node is short of memory. */        \
     X(ERR_NOMEM, -39, "out_of_memory", "out of memory")                                                      \
     /* Only in C: the error's `code` is not one of dozor's. Read it from the error. */                       \
     X(ERR_APPLICATION, -40, "application", "the error has the application's own code")                       \

@@ -13,12 +13,12 @@
 #define YIELDS_MAX 100u
 
 /* A new metric or series is added at the head of its list with a release store, which pairs with the acquire
- * loads of the readers. The cells and each struct usage are accessed with relaxed ordering, because no other
- * data depends on them. */
+ * loads of the readers. The cells and the fields of `struct usage` are accessed with relaxed ordering,
+ * because no other data depends on them. */
 
-/* Records who last updated one copy of a series' cells, and when. Each series has COPIES copies, so that
- * threads rarely share one. The struct is stored at the end of its copy, in the same cache line, so an update
- * touches no additional cache line. */
+/* Records who last updated one copy of a series' cells, and when. Each series has COPIES copies of its cells,
+ * so that threads rarely share a copy. This struct is stored at the end of the copy that it describes, in the
+ * same cache line, so an update touches no additional cache line. */
 struct usage {
     _Atomic uint64_t writer; /* the writer of the last update, or 0 */
     _Atomic uint64_t at;     /* the value of metric.created at that update */
@@ -133,8 +133,8 @@ struct metric *metrics_define(struct metrics *all, const struct metric_spec *spe
 
 /* --- finding a series --- */
 
-/* Returns the hash table's list for this key. The key is hashed eight bytes at a time, because this function
- * runs for every request and every update. */
+/* Returns the list in the hash table `m->lists` to which `key` belongs. The key is hashed eight bytes at a
+ * time, because this function runs for every HTTP request and every update of a metric. */
 static _Atomic(struct series *) *list_of(struct metric *m, const char *key, size_t len)
 {
     uint64_t hash = len;
@@ -161,9 +161,9 @@ static inline struct series *find_series(struct metric *m, const char *key, size
 /* --- gates --- */
 
 /* Locks the gate of `thread`. Another thread holds a gate for only a few nanoseconds, unless that thread is
- * removing series or has been preempted. After YIELDS_MAX tries, the loop sleeps instead of yielding. The
- * caller may be a real-time thread of the program, and sched_yield on a real-time thread would not let a
- * preempted ordinary thread run. */
+ * removing series or has been preempted. After YIELDS_MAX tries, the loop sleeps instead of yielding, because
+ * the caller may be a real-time thread of the embedding program. On a real-time thread, sched_yield would not
+ * let an ordinary thread run and release the gate. */
 static void hold_gate(struct metrics *all, uint32_t thread)
 {
     atomic_bool *is_held = &all->gates[thread % METRIC_GATES].is_held;
@@ -259,8 +259,8 @@ static void end_series(struct metric *m, struct series *s)
 static void make_room(struct metric *m)
 {
     /* The search is skipped if the last search left no abandoned series behind, and no child has exited since
-     * then. Otherwise a metric that clients have flooded with labels would be searched at every update.
-     * acquire: pairs with the increment in process_finish. */
+     * then. Without this check, a metric that clients have flooded with label values would be searched at
+     * every update. acquire: pairs with the increment in process_finish. */
     const _Atomic uint64_t *exits = m->all->writers.exits;
     uint64_t now = exits ? atomic_load_explicit(exits, memory_order_acquire) + 1 : 0;
     struct candidate *found = m->searched_at != now ? mem_alloc(m->series_count * sizeof *found) : NULL;
@@ -328,8 +328,8 @@ static struct series *add_series(struct metric *m, const char *key, size_t len)
     return s;
 }
 
-/* The caller must hold m->all->lock. This function searches again, because another thread may have added the
- * series after the caller searched without the lock. */
+/* The caller must hold m->all->lock. This function searches for the series before adding it, because another
+ * thread may have added the series after the caller searched without the lock. */
 static struct series *find_or_add_series(struct metric *m, const char *key, size_t len)
 {
     struct series *s = find_series(m, key, len);

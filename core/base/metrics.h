@@ -1,6 +1,6 @@
 /* metrics.h - metrics shared by all threads of a host. A metric has one series for each set of label values.
  * Owns:    all metrics and their series, until metrics_fini. metrics_update and metrics_remove may free a
- *          series earlier. metrics_series returns a pointer that the caller keeps, so do not call
+ *          series earlier, which would invalidate a pointer that metrics_series has returned. So do not call
  *          metrics_series for a metric that is also passed to metrics_update or metrics_remove.
  * Threads: any. metrics_update holds the calling thread's gate (see struct metrics), and takes metrics.lock
  *          only to add a series.
@@ -52,12 +52,13 @@ struct metric {
     struct metric_spec spec;  /* owns the strings */
     uint32_t series_count;    /* protected by all->lock */
     _Atomic uint64_t dropped; /* number of times a new series was refused */
-    /* The number of series created so far. It also serves as a logical clock for the last use of each
-     * series. */
+    /* The number of series created so far. This number also serves as a logical clock: each update of a
+     * series records the current number as the time of that series' last use. */
     _Atomic uint64_t created;
-    /* A full metric is searched for series whose writers have exited. If the last search left no such series
-     * behind, this field is 1 plus the value that `writers.exits` had before that search. The search is then
-     * not repeated until another child exits. Protected by all->lock. */
+    /* Lets a metric that has reached `max_series` skip a useless search for series whose writers have exited.
+     * If the last search left no such series behind, this field is 1 plus the value that
+     * `*all->writers.exits` had before that search. The search is then not repeated until another child
+     * exits. Protected by all->lock. */
     uint64_t searched_at;
     uint32_t list_count;
     _Atomic(struct series *) lists[]; /* a hash table of the series */
@@ -68,7 +69,8 @@ struct metric {
 struct metric_writers {
     bool (*has_ended)(void *ctx, uint64_t child);
     void *ctx;
-    /* A counter that is incremented each time that `has_ended` has become true for a child. */
+    /* Counts the exits of children. The counter is incremented after `has_ended` has become true for the
+     * child that exited. */
     const _Atomic uint64_t *exits;
 };
 
@@ -93,8 +95,8 @@ enum metric_change {
     METRIC_COUNT, /* adds to a counter */
     METRIC_ADD,   /* adds to a gauge */
     METRIC_SET,   /* sets a gauge */
-    /* The caller adds the index of a bucket to this constant. The update adds its `number` to a histogram's
-     * sum, and increments that bucket. */
+    /* Records a value in a histogram. Set metric_update.change to this constant plus the index of a bucket.
+     * The update adds metric_update.number to the histogram's sum, and increments that bucket. */
     METRIC_OBSERVE,
 };
 
@@ -114,16 +116,16 @@ const char *const *metrics_suffixes(const char *type);
  * is named like a sample of the other. */
 struct metric *metrics_define(struct metrics *all, const struct metric_spec *spec);
 
-/* Updates the series with this key, creating the series if necessary. If the metric is full, this function
- * first makes room. It considers only the series whose last writers have exited, and removes the least
- * recently used of them. If there is still no room, the update is dropped. The first dropped update of each
- * metric is reported to `log`. */
+/* Updates the series with this key, creating the series if necessary. If a new series would exceed
+ * `max_series`, this function first makes room. The function considers only the series whose last writers
+ * have exited, and removes the least recently used of them. If there is still no room, the update is dropped.
+ * The first dropped update of each metric is reported to `log`. */
 void metrics_update(struct metric *m, const char *key, size_t len, const struct metric_update *update,
                     const struct log *log);
 /* Removes the series with this key, if it exists. */
 void metrics_remove(struct metric *m, const char *key, size_t len);
-/* Calls `visit` for each series, with the lock held. Skips a gauge whose value is invalid because its writer
- * has exited (see WRITER_ENDS_VALUE). */
+/* Calls `visit` for each series, with m->all->lock held. Skips a gauge whose value is invalid because its
+ * writer has exited (see WRITER_ENDS_VALUE). */
 void metrics_each_series(struct metric *m,
                          void (*visit)(void *ctx, const struct metric *m, const struct series *s), void *ctx);
 

@@ -26,9 +26,9 @@
  * consecutive pages be adjacent. */
 #define SLAB_ROOM (SLAB_PAGE - 16u)
 #define SLAB_MAX  1024u /* maximum block size in bytes */
-/* A pool keeps at most SLAB_SPARES empty pages, and at most SLAB_IDLE_SPARES while its owner is idle. Empty
- * pages are kept because each garbage collection empties pages that are filled again before the next
- * collection. Reusing a page that has been returned to the system costs 14 page faults. */
+/* A pool keeps at most SLAB_SPARES empty pages, and at most SLAB_IDLE_SPARES while the worker that owns the
+ * pool is idle. Empty pages are kept because each garbage collection empties pages that are filled again
+ * before the next collection. Reusing a page that has been returned to the system costs 14 page faults. */
 #define SLAB_SPARES      128u
 #define SLAB_IDLE_SPARES 16u
 
@@ -55,7 +55,8 @@ struct slab {
 };
 
 void slab_pool_init(struct slab_pool *pool);
-/* Returns empty pages to the system until the pool has at most `kept` left. */
+/* Frees the pool's empty pages until at most `kept` of them are left. Their memory goes back to the
+ * system. */
 void slab_pool_trim(struct slab_pool *pool, uint32_t kept);
 /* Call after slab_fini on every slab that uses the pool. */
 void slab_pool_fini(struct slab_pool *pool);

@@ -33,18 +33,19 @@ static inline bool has_high_bit(block bytes)
     return (both[0] | both[1]) & 0x80 * ONES;
 }
 
-/* Marks the bytes in which all the 1 bits of `prefix` are set. A mask is used because SSE2 has no unsigned
- * comparison. */
+/* Returns -1 in each lane whose byte has all the 1 bits of `prefix` set. The bytes are tested with a bit mask
+ * because SSE2 has no unsigned comparison. */
 static inline lanes begins_with(block bytes, uint8_t prefix)
 {
     return (bytes & prefix) == prefix;
 }
 
-/* Marks each byte of `c` that makes a three-byte or four-byte character invalid: an overlong encoding, a
- * surrogate, or a code point above U+10FFFF. In each lane, `first` holds the byte before `c`. */
+/* Returns -1 in each lane in which the byte of `c` makes a three-byte or four-byte character invalid: an
+ * overlong encoding, a surrogate, or a code point above U+10FFFF. In each lane, `first` holds the byte that
+ * precedes the byte of `c` in the text. */
 static inline lanes out_of_range(block c, block first)
 {
-    /* Both masks are meaningful only where `c` is a continuation byte. */
+    /* `from_a0` and `below_90` are meaningful only in the lanes in which `c` has a continuation byte. */
     lanes from_a0 = begins_with(c, 0x20), below_90 = (c & 0x30) == 0;
     lanes is_overlong = ((first == 0xe0) & ~from_a0) | ((first == 0xf0) & below_90);
     lanes is_surrogate = (first == 0xed) & from_a0;
@@ -61,8 +62,8 @@ static inline void check_block(struct tally *t, const uint8_t *s)
 
     block first = load(s - 1);
     lanes continues = (c & 0xc0) == 0x80, must_continue = begins_with(first, 0xc0);
-    /* These checks can usually be skipped, because most alphabets have no character of more than two
-     * bytes. */
+    /* The checks for three-byte and four-byte characters can usually be skipped, because most alphabets have
+     * no character of more than two bytes. */
     if (has_high_bit((block)(begins_with(c, 0xe0) | begins_with(third, 0xe0)))) {
         must_continue |= begins_with(load(s - 2), 0xe0) | begins_with(third, 0xf0);
         t->faults |= out_of_range(c, first);

@@ -13,12 +13,14 @@
  * thread can change the environment. */
 void large_blocks_read_environment(void);
 
-/* Makes malloc keep large freed blocks for reuse. Each thread keeps up to one large block at the end of its
- * arena, where malloc_trim cannot free the block. The size of a kept block is therefore limited to a 16th of
- * `share_bytes`. Pass a worker's share of the node's memory, or 0 if that share is unknown.
+/* Makes malloc keep large freed blocks for reuse. Each thread may then keep one large block at the end of its
+ * malloc arena, where malloc_trim cannot free the block. This function therefore limits the size of a kept
+ * block to a 16th of `share_bytes`. As `share_bytes`, pass a worker's share of the node's memory, or 0 if
+ * that share is unknown.
  *
- * For a fast start, call this function after the host has started. The host's large tables then come from
- * fresh mappings. calloc need not clear a fresh mapping, and its unused pages take no memory.
+ * For a fast start, call this function after the host has started. Until the call, malloc serves large
+ * blocks, such as the host's large tables, from fresh mappings. calloc need not clear a fresh mapping, and
+ * the mapping's unused pages take no memory.
  *
  * glibc's manual marks mallopt as not thread-safe for two reasons, and neither matters here. First, mallopt
  * may initialize malloc, but malloc is already initialized before main (sched/worker.c). Second, malloc reads

@@ -8,8 +8,8 @@
 
 /* After this call, descriptors 0 to 2 are open, no signal is blocked, and SIGCHLD is not ignored. In this
  * process, SIGPIPE and SIGXFSZ only cause the write to fail. In programs started by scripts, both signals
- * keep their default action. The open-file limit is high enough for a command that creates no host, if the
- * system allows it. If the program is process 1 (the first process of a container), the program forks. The
+ * keep their default action. If the system allows it, startup raises the open-file limit far enough for a
+ * command that creates no host. If dozor is process 1 (the first process of a container), startup forks. The
  * child continues normally, and the parent runs startup_tend. */
 void startup(void);
 /* Raises the open-file limit far enough to run one worker per processor, if the system allows it. This

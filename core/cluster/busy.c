@@ -8,9 +8,9 @@
 
 static_assert(BUSY_SLOW_MS % TICK_MS == 0 && BUSY_SLOW_MS / TICK_MS <= UINT8_MAX);
 
-/* A sender that is pausing counts as stuck only after it has taken no message for BUSY_STUCK_MS plus this
- * time. So if the sender's receiver hangs, the receiver counts as stuck first, and the pause ends before the
- * sender counts as stuck too. */
+/* A sender that is pausing counts as stuck only after it has taken no message from its own mailbox for
+ * BUSY_STUCK_MS plus RELEASE_MS. So if the sender is pausing for a receiver that hangs, that receiver counts
+ * as stuck first, and the pause ends before the sender counts as stuck too. */
 #define RELEASE_MS 1000u
 
 /* The low bits of slot.verdict contain one of these values. The higher bits contain the value of slot.taken
@@ -52,9 +52,10 @@ static enum verdict observe(struct slot *s, uint64_t now_ms)
     return slow_ms + idle_ms >= BUSY_SLOW_MS ? SLOW : KEEPS_UP;
 }
 
-/* Returns the worse of the current verdict and the verdict saved in the slot. A saved verdict applies until
- * the receiver has taken the `length` messages that were waiting, or MAILBOX_LONG_MESSAGES messages if that
- * is fewer. relaxed: as in observe. */
+/* Returns the worse of the current verdict and the verdict saved in the slot. `length` is the number of
+ * messages in the mailbox. A saved verdict applies until the receiver has taken as many messages as were
+ * waiting when the verdict was saved, or MAILBOX_LONG_MESSAGES messages if that is fewer. relaxed: as in
+ * observe. */
 static enum verdict judge(struct slot *s, uint64_t now_ms, uint32_t length)
 {
     uint32_t saved = atomic_load_explicit(&s->verdict, memory_order_relaxed), taken = table_taken(s);
@@ -64,9 +65,10 @@ static enum verdict judge(struct slot *s, uint64_t now_ms, uint32_t length)
     enum verdict current = observe(s, now_ms);
     if (current > lasting) {
         uint32_t count = length < MAILBOX_LONG_MESSAGES ? length : MAILBOX_LONG_MESSAGES;
-        /* If the process is stuck in its own work rather than in a pause, the verdict expires after two
-         * messages, so that senders soon pause for it again. One message would not prove a recovery: any
-         * process takes a message when its long turn ends, and may then hang while handling that message. */
+        /* If the receiver is stuck in its own work rather than in a pause, the verdict expires once the
+         * receiver has taken two messages, so that senders soon pause for the receiver again. One message
+         * would not prove a recovery: any process takes a message when its long turn ends, and may then hang
+         * while handling that message. */
         if (current == STUCK && !(table_awaited(s) & AWAITED_IN_PAUSE))
             count = 2;
         atomic_store_explicit(&s->verdict, (taken + count) * VERDICTS + current, memory_order_relaxed);

@@ -1,24 +1,26 @@
-/* busy.h - decides whether the senders to a process or to a vacant name should pause. Senders on this node
- * (vm/process/pressure.h) and on other nodes (cluster/busy_mailboxes.h) get the same answer.
+/* busy.h - decides whether the senders to a process or to a vacant name (proc/vacancy.h) should pause.
+ * Senders on this node (vm/process/pressure.h) and on other nodes (cluster/busy_mailboxes.h) get the same
+ * answer.
  * Owns:    the fields `pace` and `verdict` of each slot.
  * Threads: any. The results are only hints.
  *
  * A pause can make a sender miss a deadline, so the decision depends on the receiver's progress and on how
  * full the receiver's mailbox is. Senders pause only for a *long* mailbox, which holds more than
- * MAILBOX_LONG_MESSAGES messages or more than MAILBOX_LONG_BYTES bytes:
+ * MAILBOX_LONG_MESSAGES messages or more than MAILBOX_LONG_BYTES bytes. The table shows the further
+ * conditions; BUSY_SLOW_MS and BUSY_STUCK_MS below define slow and stuck.
  *
- *   the receiver is         senders pause if its mailbox is long, and
- *   keeping up              more than half full
- *   slow                    more than three quarters full, which is called nearly full
- *   stuck                   never, so the mailbox drops what exceeds its limit
+ *   the receiver is         senders pause for its long mailbox
+ *   keeping up              if the mailbox is more than half full
+ *   slow                    if the mailbox is more than three quarters full, which is called nearly full
+ *   stuck                   never, so the mailbox drops the messages that exceed its limit
  *
  * If the receiver is waiting for a reply or a message from a sender, pausing that sender would block both
  * processes. Senders detect such a cycle of waits if it is visible on one node. Other cycles, such as those
- * through a pool or a third node, look like any slow call. A receiver that has waited in one call for
- * BUSY_SLOW_MS therefore counts as *blocked*. A blocked receiver may be waiting, indirectly, for any sender
- * that has a call to answer. Such a sender therefore finishes its turn without pausing. However, the call
- * that the sender must answer may be unrelated to the receiver, so the sender does pause just before the
- * receiver's mailbox is full.
+ * through a process pool or a third node, cannot be distinguished from a slow call. A receiver that has
+ * waited in one call for BUSY_SLOW_MS therefore counts as *blocked*. A blocked receiver may be waiting,
+ * indirectly, for any sender that has a call to answer. A sender with a call to answer therefore finishes its
+ * turn without pausing. However, the call that the sender must answer may be unrelated to the receiver, so
+ * the sender does pause just before the receiver's mailbox is full.
  *
  * If processes pause for each other in a cycle, the pauses end once those processes count as stuck. The
  * verdict that a receiver is slow, blocked or stuck lasts until the receiver has taken the messages that were

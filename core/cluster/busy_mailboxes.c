@@ -10,8 +10,9 @@
 #define VALID_MS 500u
 
 /* The last field of a CLUSTER_BUSY frame is normally 0. If the mailbox is nearly full, the field contains the
- * flag BUSY_HAS_SLOT, a slot index (0 if the receiver is unknown), and possibly the flag BUSY_IS_BLOCKED. A
- * node that runs version 1.2 sends just 1 for a nearly full mailbox. */
+ * flag BUSY_HAS_SLOT, a slot index, and possibly the flag BUSY_IS_BLOCKED. The index identifies the
+ * `receiver` that busy_mailboxes_find describes, and is 0 if the receiver is unknown. A node that runs
+ * version 1.2 sends just 1 for a nearly full mailbox. */
 #define BUSY_HAS_SLOT   0x1000000u
 #define BUSY_IS_BLOCKED 0x2000000u
 
@@ -85,8 +86,8 @@ static void send_frame(struct busy_mailboxes *b, const struct made *a)
     frame_send_urgent(&f, b->routes, peer);
 }
 
-/* Examines the mailbox or vacancy that the announcement `a` is about. Sends a new frame if its state has
- * changed, or if the last frame is at least RENEW_MS old. */
+/* Examines the mailbox or vacancy that the announcement `a` is about. Sends a new frame if the queue's
+ * `length` or `is_blocked` has changed, or if the last frame is at least RENEW_MS old. */
 static void renew(struct busy_mailboxes *b, struct made *a, uint64_t now_ms)
 {
     struct busy before = a->sent;

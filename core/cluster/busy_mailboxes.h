@@ -37,18 +37,20 @@ static inline uint64_t busy_mailboxes_key(const struct nodes *nodes, uint32_t no
     return hash_mix(hash_mix(id) + nodes_resolve(nodes, node));
 }
 
-/* Tells `node` that a destination is busy. `node` has sent a message to that destination, and `id` is the
- * destination's busy_mailboxes_id. `busy` is the result of busy_examine for `to` and `name_id`. An
- * announcement about a name follows that name: it applies first to the owner's mailbox, then to the vacancy,
- * and then to the next owner's mailbox. */
+/* Call this function when `node` has sent a message to a busy destination, which is a process or a name. The
+ * function tells `node` that the destination is busy. `id` is the destination's busy_mailboxes_id. `busy` is
+ * the result of busy_examine for `to` and `name_id`. An announcement about a name follows that name: the
+ * announcement applies first to the owner's mailbox, then to the name's vacancy (proc/vacancy.h) after the
+ * owner has exited, and then to the next owner's mailbox. */
 void busy_mailboxes_announce(struct busy_mailboxes *b, uint32_t node, uint64_t id, struct pid to,
                              uint32_t name_id, struct busy busy);
 /* Handles the body of a CLUSTER_BUSY frame from `node`. Errors: ERR_FORMAT. */
 int busy_mailboxes_receive(struct busy_mailboxes *b, uint32_t node, const uint8_t *body, size_t len);
 /* Returns what another node has announced about a destination. The result has a `receiver` only if the
- * mailbox is nearly full, and that pid has no generation. The mailbox's owner may be waiting for another
- * process on its node, which may be waiting for a third, and so on. `receiver` is then the last process of
- * that chain instead of the owner, because the last process may be calling one of the mailbox's senders. */
+ * mailbox is nearly full, and the pid in `receiver` has no generation. The mailbox's owner may be waiting for
+ * another process on its node, which may be waiting for a third, and so on. `receiver` is then the last
+ * process of that chain instead of the owner, because the last process may be calling one of the mailbox's
+ * senders. */
 struct busy busy_mailboxes_find(struct busy_mailboxes *b, uint64_t key);
 
 /* Renews, withdraws and expires announcements. busy_mailboxes_next returns the time of the next tick. */

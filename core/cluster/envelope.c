@@ -61,8 +61,9 @@ uint64_t envelope_key(const struct msg *msg)
 
 struct net_order envelope_order(const struct msg *msg, bool is_named)
 {
-    /* A message to a name does not wait for messages to addresses. This node does not know which process owns
-     * the name, so keeping that order would mean waiting for the messages to every address. */
+    /* A message to a name does not wait for earlier messages to addresses (MSG_ADDRESSED). This node does not
+     * know which process owns the name, so keeping the two kinds in order would mean waiting for the messages
+     * to every address. */
     if (is_named)
         return (struct net_order){.receivers = NAMED_RECEIVER};
 
@@ -72,7 +73,8 @@ struct net_order envelope_order(const struct msg *msg, bool is_named)
                                   .follows = (uint16_t)(1u << frame_lane(key_of(msg->from))),
                                   .is_by_receiver = true};
 
-    /* The `from` of a cast to an address is a router, so the real sender's messages may be in any lane. */
+    /* The `from` of a cast to an address is a router, not the original sender. The original sender's other
+     * messages may therefore be in any lane. */
     return (struct net_order){.receivers = receiver_bit(msg->to),
                               .follows = NET_ALL_LANES,
                               .is_by_receiver = msg_is_addressed(msg)};

@@ -83,8 +83,8 @@ static int send_spawn(struct remote_starts *r, struct thread *from, uint32_t nod
 }
 
 /* Like send_spawn, but leaves out the child's weight, for a node whose protocol is older than WEIGHT_VERSION.
- * No selector chooses such a node for a child with a weight. However, an update may give a weight to a child
- * that already runs there, and the child may then be restarted on the same node. */
+ * No selector chooses such a node for a child with a weight. However, an update of a child's spec may add a
+ * weight while the child already runs on an older node, and the child may then be restarted on that node. */
 static int send_to_older_node(struct remote_starts *r, struct thread *from, uint32_t node,
                               const struct msg *m)
 {

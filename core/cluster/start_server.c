@@ -321,8 +321,8 @@ static int check_place(struct start_server *s, const struct spawn *spawn, uint32
     return err ? err : placement_supersede(s->placement, &key, false, older);
 }
 
-/* A probe (SPAWN_PROBE) checks the node's capacity but reserves none of it, because a dry run also sends
- * probes. */
+/* A probe (SPAWN_PROBE) checks the node's capacity but reserves none of that capacity, because a dry run,
+ * which starts no child, also sends probes. */
 static void reply_to_probe(struct start_server *s, const struct msg *m, const struct spawn *probe)
 {
     const struct str *name = &probe->name;

@@ -21,8 +21,9 @@ struct view {
      * The number is ignored after `promised_until_ms`. */
     uint32_t promised;
     uint64_t promised_until_ms;
-    /* The load that this host will have once the children that were recently placed here have arrived, and
-     * the children that are being moved away have left. The value is ignored after `expected_until_ms`. */
+    /* The load (the sum of the children's weights) that this host will have once the children that were
+     * recently placed here have arrived, and the children that are being moved away have left. The value is
+     * ignored after `expected_until_ms`. */
     int64_t expected_load;
     uint64_t expected_until_ms;
     atomic_bool draining;

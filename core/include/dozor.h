@@ -27,9 +27,10 @@
  * only on that callback's thread.
  *
  * Workers and OS threads. A worker is pinned to its OS thread once it runs a C behaviour or a C selector.
- * Loading a C module, a registered function or the FFI also pins the worker. All of this code may therefore
- * use thread-local state. A worker that is not pinned may change threads between turns. The dz_done, dz_down
- * and log callbacks may also run on a different thread each time.
+ * Loading a C module, a registered function or the FFI also pins the worker. C behaviours, C selectors, C
+ * modules, registered functions and code called through the FFI may therefore use thread-local state. A
+ * worker that is not pinned may change threads between turns. The dz_done, dz_down and log callbacks may also
+ * run on a different thread each time.
  *
  * Callbacks. Callbacks run on the host's threads. The dz_done and dz_down callbacks of a host run one at a
  * time. The dz_event callbacks of a subscription also run one at a time. Other callbacks may run in parallel.
@@ -187,8 +188,8 @@ typedef struct dz_host_options {
      * the reason "runaway". The maximum is one day, and 0 means no limit. With the default,
      * DZ_MAX_TURN_DEFAULT, the limit is 10000, and a turn on a shared worker may use 3000 ms of CPU time. */
     uint64_t max_turn_ms;
-    /* The soft limit on each worker's Lua memory, at most 1048576. With the default of 0, the limit
-     * depends on how much memory is free in the container or machine. */
+    /* The soft limit on each worker's Lua memory, in MiB. The maximum is 1048576. With the default of 0, the
+     * limit depends on how much memory is free in the container or machine. */
     uint64_t worker_memory_mb;
     /* Experimental: a minor release may ignore this field. How long an idle thread spins before sleeping, at
      * most 1 s. Default 20 */
@@ -817,14 +818,14 @@ typedef struct dz_metric_options {
 
 /* Defines a metric, or finds the existing metric with this name. The host need not have started. `*out` is
  * valid until the host is freed. The name consists of letters, digits and _, and must not begin with
- * "dozor_". /metrics appends _total to a counter's name. Errors, whose causes are logged: bad_argument,
- * exists (the name has another type, other labels or other buckets, or is used by another metric's samples),
- * too_large (the host has 1000 metrics), out_of_memory.
+ * "dozor_". /metrics appends _total to a counter's name. The cause of an error is logged. Errors:
+ * bad_argument, exists (a metric with this name has another type, other labels or other buckets, or another
+ * metric's samples use the name), too_large (the host has 1000 metrics), out_of_memory.
  *
- * If a supervised child sets a labelled gauge, that series is exported only until the child's process ends.
- * This rule does not apply if the child is temporary, or if it sets the gauge in `terminate`. Any other
- * series outlives the children that updated it, and remains until the metric is full and needs room for a new
- * series. */
+ * If a supervised child sets a labelled gauge, the series for those label values is exported only until the
+ * child's process ends. This rule does not apply if the child is temporary, or if it sets the gauge in
+ * `terminate`. Any other series outlives the children that updated it, and remains until the metric has
+ * reached max_series and needs room for a new series. */
 DZ_API int dz_host_define_metric(dz_host *host, const char *name, const dz_metric_options *options,
                                  dz_metric **out);
 
@@ -1006,10 +1007,10 @@ DZ_API int dz_context_reply(dz_context *context, dz_from from, const dz_builder 
  * `message`). */
 DZ_API int dz_context_reply_error(dz_context *context, dz_from from, const char *code, const char *message,
                                   const dz_builder *fields);
-/* Sends a message to this process's `info` after delay_ms. The timer ends with the process, and keeps an idle
- * durable process awake. Use an alarm if the timer must outlive the process. If `timer` is not NULL, `*timer`
- * is set to a nonzero id for dz_context_cancel_timer. The id is safe to save, because it is below 2^53 and
- * matches no timer of a later process. */
+/* Sends a message to this process's `info` callback after delay_ms. The timer is cancelled when the process
+ * ends. A pending timer keeps an idle durable process awake. Use an alarm if the timer must outlive the
+ * process. If `timer` is not NULL, `*timer` is set to a nonzero id for dz_context_cancel_timer. You can
+ * safely save the id, because the id is below 2^53 and matches no timer of a later process. */
 DZ_API int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const dz_builder *message,
                                   uint64_t *timer);
 /* Returns true if the timer was cancelled, and false if it has already fired. The message of a timer that has

@@ -430,9 +430,10 @@ static const char *find_ca_bundle(void)
 }
 
 /* libcurl may be built with both a CA bundle and a CA directory, and a certificate may be in only one of
- * them. Parsing the bundle takes 40 ms, and libcurl caches the result only if no CA directory is set. The
- * directory is therefore given directly to OpenSSL. That saves no time with libcurl 8.21 and later, because
- * those versions parse the bundle for each connection anyway. */
+ * them. Parsing the bundle takes 40 ms, and libcurl caches the parsed bundle only if libcurl's CA directory
+ * option is not set. This function therefore clears the option, and has the directory passed directly to
+ * OpenSSL. This workaround saves no time with libcurl 8.21 and later, because those versions parse the bundle
+ * for each connection anyway. */
 static CURLcode set_system_trust(const struct libcurl *curl, struct http_transfer *t)
 {
     CURLcode err = CURLE_OK;

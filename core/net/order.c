@@ -7,14 +7,15 @@
 
 static_assert(FRAME_LANES <= 16, "net_order.follows is too narrow");
 
-/* True if `number` is above finished[lane] and at most added[lane], modulo 2^32. */
+/* True if the message with this `number` has been added to `lane`, but is not finished (see order_finish).
+ * The comparison is modulo 2^32, because the numbers wrap around. */
 static bool is_unfinished(const struct order *o, unsigned lane, uint32_t number)
 {
     return o->added[lane] - number < o->added[lane] - o->finished[lane];
 }
 
 /* For each lane in `lanes`, finds the newest unfinished message of `kind` that goes to one of `receivers`,
- * and stores its number in `out`. Returns false if no lane has such a message. */
+ * and stores that message's number in out->after[lane]. Returns false if no lane has such a message. */
 static bool find_earlier(const struct order *o, const struct order_kind *kind, uint64_t receivers,
                          unsigned lanes, struct order_wait *out)
 {

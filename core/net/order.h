@@ -3,10 +3,12 @@
  * Threads: any, under the lock that protects the session.
  * Fails:   ERR_NOMEM; the struct order is then unchanged.
  *
- * There are two kinds of message: most travel in their sender's lane, and some in their receiver's lane
- * (struct net_order). A message waits for each earlier message of the other kind that has the same receiver.
- * The waiting message is not held up by anything that was queued after those earlier messages. A large
- * message to another receiver therefore causes a delay only if it is ahead of an awaited message in the same
+ * A *lane* is one of a session's queues of outgoing messages. A message's key selects the lane (frame_lane).
+ * There are two kinds of message (struct net_order): most have a key that is derived from their sender, and
+ * some have a key that is derived from their receiver. A message waits for each earlier message of the other
+ * kind that has the same receiver and is in one of the lanes in net_order.follows. The waiting message is not
+ * held up by anything that was queued after those earlier messages. A large message to another receiver
+ * therefore causes a delay only if the large message is ahead of an awaited message in the awaited message's
  * lane. The oldest message of a session never waits, so lanes cannot deadlock.
  *
  * The messages of each lane are numbered from 1. The numbers wrap around, which is harmless: at worst, an
@@ -18,8 +20,8 @@
 #include "net/frame.h"
 #include "net/transport.h"
 
-/* The messages of one kind: either all that travel in their sender's lane, or all that travel in their
- * receiver's lane. */
+/* Tracks the messages of one kind: either those whose key is derived from their sender, or those whose key is
+ * derived from their receiver. */
 struct order_kind {
     /* The bitwise OR of net_order.receivers (one bit per receiver, chosen by a hash) for all messages of this
      * kind that were added since the lanes were last empty. */

@@ -265,8 +265,8 @@ static struct session_lane *take_turn(struct session *s)
     }
 }
 
-/* Cuts the next frame from the first message of the lane whose turn it is, then moves that lane to the back
- * of `turns`. */
+/* Takes the lane whose turn it is, and cuts the next frame from that lane's first message. If the lane still
+ * has data to send, moves the lane to the back of `turns`. */
 static int cut_next(struct session *s)
 {
     if (s->next_number - s->first_sent == s->sent_cap) {

@@ -140,10 +140,11 @@ struct transport;
 #define NET_RECEIVERS 64u
 #define NET_ALL_LANES 0xffffu
 
-/* Keeps a message from overtaking certain earlier messages that have other keys. The message waits for an
- * earlier message if three conditions hold: the two differ in `is_by_receiver`, their `receivers` have a bit
- * in common, and the earlier message is in one of the lanes in `follows`. A zeroed struct orders a message by
- * its key alone. */
+/* Messages with the same key always keep their order. This struct also keeps a message from overtaking
+ * certain earlier messages that have other keys. The message waits for an earlier message if three conditions
+ * hold: the two messages differ in `is_by_receiver`, their `receivers` have a bit in common, and the earlier
+ * message is in one of the lanes in `follows`. If the struct is zeroed, only the message's key determines the
+ * order. */
 struct net_order {
     uint64_t receivers; /* a bit for each receiver, chosen by a hash */
     /* The next two fields share one word, so that a function can return this struct in registers without

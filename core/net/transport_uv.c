@@ -438,10 +438,10 @@ static void port_close(struct conn *base)
 /* --- dialling --- */
 
 /* Ranks connection errors; the highest-ranking one is reported. A missing route ranks lowest. ECONNREFUSED
- * ranks below the remaining errors, because a refusal at one address does not prove that the node is gone
- * while another address might reach it. ECONNRESET ranks highest, because it shows that the node's machine
- * has answered. After a reset, the next dial need not wait for the network path to recover, regardless of the
- * errors at the other addresses. */
+ * ranks next lowest, because a refusal at one address does not prove that the node is gone while another
+ * address might reach it. ECONNRESET ranks highest, because it shows that the node's machine has answered.
+ * After a reset, the next dial need not wait for the network path to recover, regardless of the errors at the
+ * other addresses. */
 static int error_rank(int status)
 {
     switch (status) {

@@ -11,10 +11,10 @@
 struct mailbox {
     struct msg *head;
     struct msg *tail;
-    /* The last message that a selective receive has ruled out: neither this message nor any before it can
-     * match. NULL if no message is ruled out. Only a selective receive moves the pointer forwards. If this
-     * message is removed, the pointer moves to the previous message. If a message is put at the front, the
-     * pointer is reset to NULL. */
+    /* Points to the last message that a selective receive has ruled out: neither that message nor any earlier
+     * message can match. The pointer is NULL if no message is ruled out. Only a selective receive moves the
+     * pointer forwards. If the message that it points to is removed, the pointer moves to the previous
+     * message. If a message is put at the front of the mailbox, the pointer is reset to NULL. */
     struct msg *ruled_out;
 };
 

@@ -239,8 +239,8 @@ static int queue_in_vacancy(struct vacancy *v, struct msg **take, bool was_accep
     bool is_one_way = m->kind != MSG_CALL;
 
     /* If the vacancy's queue is long (table_is_long), a send or a cast from another node may exceed the
-     * queue's limit. The sending node is asked to pause, but by then it may already have filled its link to
-     * this node with messages. */
+     * queue's limit. The sending node is asked to pause, but may already have filled its link to this node
+     * with messages when that request arrives. */
     bool may_overdraw = is_one_way && (m->flags & MSG_WIRE) && table_is_long(v->load);
     uint64_t limit = may_overdraw ? table_overdrawn_limit(v->limit, 1) : v->limit;
     uint64_t load = v->load + LOAD_MESSAGE + m->len;

@@ -73,8 +73,9 @@ uint32_t names_vacate(struct names *n, const struct slot *slot, struct pid pid, 
  * successor, and the caller must send the message again. Fails with ERR_NOPROC if the name is gone, or with
  * ERR_OVERLOADED if the vacancy is full. */
 int names_redirect(struct names *n, struct msg **take);
-/* Returns true if the name with this id has a vacancy, and then stores the vacancy's load and limit in *load
- * and *limit. *owner always receives the name's owner, or PID_NONE. */
+/* Returns true if the name with this id has a vacancy. In that case, stores the vacancy's load and limit in
+ * *load and *limit. Whatever the result, sets *owner to the name's owner, or to PID_NONE if there is no
+ * owner. */
 bool names_read_vacancy(struct names *n, uint32_t id, uint64_t *load, uint64_t *limit, struct pid *owner);
 /* Sets MSG_ABANDONED in the call that this CALL_ENDED ends, if that call is in the name's vacancy. */
 void names_abandon_call(struct names *n, const char *name, size_t len, const struct msg *signal);

@@ -32,9 +32,9 @@ enum spawn_flag {
     SPAWN_UNIT = 64,
     /* Used with `coordinator`: the spec describes a tree, which becomes the new supervisor's only child. */
     SPAWN_TREE_AS_UNIT = 128,
-    /* For spawn_remote: the SPAWN is only a probe, and starts nothing. The target node replies nil if it has
-     * both the behaviour and enough capacity for the child's weight. If SPAWN_BY_UPDATE is also set, the
-     * probe instead sets the weight of the running child whose pid is in `parent`. */
+    /* Used with ports.spawn_remote (rt.h): the SPAWN is only a probe, and starts nothing. The target node
+     * replies nil if it has both the behaviour and enough capacity for the child's weight. If SPAWN_BY_UPDATE
+     * is also set, the probe instead sets the weight of the running child whose pid is in `parent`. */
     SPAWN_PROBE = 256,
     /* Sets ROLE_GUARDED; used for a unit of a shared supervisor and for its descendants. */
     SPAWN_GUARDED = 512,
@@ -141,12 +141,12 @@ int spawn_unpack(const struct nodes *nodes, const struct msg *m, struct spawn *s
  * NULL, *pid receives the pid of the reserved slot; killing that pid cancels the start. A spawned supervisor
  * replies with a different pid. */
 int spawn_send(struct thread *t, uint32_t thread, struct msg **take, struct pid *pid);
-/* Sends the SPAWN to its reserved slot, `m->to`, and adds the child's weight to the node's load. If the
- * weight exceeds the free capacity, frees the slot instead, and replies with an error (spawn_refuse_weight).
- * Takes ownership of the message. */
+/* Sends the SPAWN to its reserved slot, `m->to`, and adds the child's weight to the node's load (table.h). If
+ * the weight exceeds the node's free capacity, frees the slot instead, and replies with an error
+ * (spawn_refuse_weight). Takes ownership of the message. */
 void spawn_admit(struct thread *t, struct msg *m, uint32_t weight);
-/* Builds the error with which the node `node_id` declines a child. The error has the field `weight`, which
- * shows that the cause is a lack of capacity. */
+/* Builds the error with which the node `node_id` declines a child because the node lacks capacity for the
+ * child's weight. The error's field `weight` identifies this cause. */
 void spawn_build_no_room(const struct table *t, struct build *b, const char *node_id, int64_t weight);
 /* Answers the SPAWN `m` with an error, which says that this node has no room for `weight`. The reply comes
  * from the pid `by`. */

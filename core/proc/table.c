@@ -157,8 +157,9 @@ bool table_add_weight(struct table *t, int64_t change, bool must_fit)
 
 bool table_set_weight(struct table *t, struct pid pid, uint32_t weight, bool must_fit)
 {
-    /* Another thread may be calling table_release for this slot. If table_find still finds the slot,
-     * table_release has not taken the lock yet, and will therefore subtract the new weight. */
+    /* Another thread may be calling table_release for the slot of `pid`. If table_find still finds the slot,
+     * table_release has not taken the lock yet. table_release will therefore see the weight that is set here,
+     * and subtract that weight from the node's load. */
     pthread_mutex_lock(&t->lock);
     struct slot *s = table_find(t, pid);
     bool fits = !s || add_weight(t, (int64_t)weight - s->weight, must_fit);
@@ -267,7 +268,8 @@ uint64_t table_overdrawn_limit(uint64_t limit, uint32_t links)
     uint64_t messages = limit / LOAD_MESSAGE + (uint64_t)links * (MAILBOX_MAX_MESSAGES / 2);
     uint64_t bytes = (limit & LOAD_BYTES) + (uint64_t)links * (MAILBOX_MAX_BYTES / 8);
 
-    /* These bounds keep the message count and the byte count, which share one word, from overflowing. */
+    /* The message count and the byte count are packed into one word. These bounds keep each count from
+     * overflowing its part of the word. */
     uint64_t most_messages = LOAD_OWNER / LOAD_MESSAGE / 2, most_bytes = LOAD_BYTES / 2;
     return (messages < most_messages ? messages : most_messages) * LOAD_MESSAGE +
            (bytes < most_bytes ? bytes : most_bytes);

@@ -58,14 +58,16 @@ struct slot {
     _Atomic uint8_t killed;   /* a KILL has been posted to the process's thread */
     _Atomic uint8_t ending;   /* the process is certain to exit, or has been sent a KILL */
     uint32_t weight;          /* the process's part of table.weights; protected by the table's lock */
-    /* This field and the next three are hints for back-pressure (cluster/busy.h). `taken` measures progress:
-     * it grows when the process dequeues a message, and when the process itself pauses as a sender. */
+    /* This field and the next three are hints for back-pressure (cluster/busy.h). `taken` measures the
+     * process's progress. The counter grows when the process dequeues a message, and when the process itself
+     * pauses as a sender. */
     _Atomic uint32_t taken;
     _Atomic struct pace pace;
     _Atomic uint32_t verdict; /* the senders' saved verdict on the process's progress (cluster/busy.c) */
-    /* AWAITED_IN_CALL while the process waits for a callee, AWAITED_IN_PAUSE while it pauses for a busy
-     * receiver, and otherwise 0. If the callee or the receiver is on this host, the slot index of that
-     * process is added to the constant. */
+    /* Records what the process is waiting for. The value is AWAITED_IN_CALL while the process waits for a
+     * callee, AWAITED_IN_PAUSE while the process pauses for a busy receiver, and otherwise 0. If the callee
+     * or the receiver is on this host, the value is the AWAITED_ constant plus the slot index of that callee
+     * or receiver. */
     _Atomic uint32_t awaited;
     /* A busy thread does not read its inbox, so the sender of a STOP or a REQ_HAND_OVER records the message
      * in the next two flags. handover.c uses them to detect a missed save. */
@@ -247,8 +249,9 @@ static inline void table_set_awaited(struct slot *s, uint32_t index)
 }
 
 /* The node's *load* is the sum of the weights of the children that run on the node, and the node's *capacity*
- * limits that sum. The weight of an ordinary supervisor's child counts from the reservation of the child's
- * slot until table_release. For shared children, the coordinator itself adds and subtracts the weights
+ * limits that sum. (The node's load is unrelated to slot.load, which measures a mailbox.) The weight of an
+ * ordinary supervisor's child counts towards the node's load from the reservation of the child's slot until
+ * table_release. For the children of a shared supervisor, the coordinator adds and subtracts the weights
  * (lua/dozor/coordinator/capacity.lua). A weight is checked and added in one step under the table's lock, so
  * any thread may call the following functions. */
 
@@ -261,16 +264,17 @@ static inline int64_t table_capacity(const struct table *t)
 {
     return atomic_load_explicit(&t->capacity, memory_order_relaxed);
 }
-/* True if the load may change by `change`. A decrease is always allowed, even if the load stays above the
- * capacity. */
+/* True if the node's load stays within the capacity when `change` is added to the load. The result is always
+ * true for a `change` of 0 or less, even if the load stays above the capacity. */
 bool table_weight_fits(const struct table *t, int64_t change);
-/* Changes the load. If `must_fit` is set and the change does not fit (table_weight_fits), changes nothing and
- * returns false. */
+/* Adds `change` to the node's load. If `must_fit` is set and the change does not fit (table_weight_fits),
+ * changes nothing and returns false. */
 bool table_add_weight(struct table *t, int64_t change, bool must_fit);
-/* Like table_add_weight, but replaces the weight of a process or a reserved slot. Ignores a dead pid. */
+/* Replaces the weight of the process or reserved slot `pid`, and changes the node's load by the difference,
+ * as table_add_weight does. If `pid` is dead, changes nothing and returns true. */
 bool table_set_weight(struct table *t, struct pid pid, uint32_t weight, bool must_fit);
-/* Gives the weight of a relay (relay.h) to its successor, which must have no weight yet. Both pids must be
- * alive. */
+/* Transfers the weight of a relay (relay.h) to the relay's successor, which must have no weight yet. Both
+ * pids must be alive. */
 void table_pass_weight(struct table *t, struct pid relay, struct pid successor);
 
 /* Sets the mailbox limits; 0 selects the default. */
@@ -319,12 +323,13 @@ static inline void table_give_back_local(struct slot *s, uint32_t bytes)
 }
 
 /* Returns the mailbox limit `limit`, raised to make room for the sends and casts that can be in flight from
- * other nodes. `links` is the number of links from those nodes. Each link is assumed to be full of
- * messages. */
+ * other nodes. `links` is the number of network links from those nodes to this node. Each link is assumed to
+ * be full of messages. */
 uint64_t table_overdrawn_limit(uint64_t limit, uint32_t links);
-/* Like table_reserve_room, but applies table_overdrawn_limit. Call it for a mailbox that is full. When
- * another node is asked to pause, it may already have filled its link. The mailbox must accept the messages
- * in that link, however low the mailbox's limit is. */
+/* Like table_reserve_room, but raises the mailbox's limit with table_overdrawn_limit. Call this function for
+ * a mailbox that is full. When another node is asked to pause sending, that node may already have filled its
+ * link with messages. The mailbox must accept the messages in that link, however low the mailbox's limit
+ * is. */
 bool table_overdraw_room(struct slot *s, uint32_t gen, uint32_t bytes, uint32_t links);
 
 /* The following functions are for back-pressure. Any thread may call them, and the results are only hints. */
@@ -338,9 +343,9 @@ static inline bool table_is_long(uint64_t load)
     return load / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES || (load & LOAD_BYTES) > MAILBOX_LONG_BYTES;
 }
 /* Follows the chain of waits that begins at `s`. In that chain, each process has called, or is pausing for,
- * the next process on this host. Returns the process that waits for the process whose slot index is `wanted`.
- * If no process does, returns the last process of the chain. Returns NULL if the chain is too long to follow,
- * or has a cycle. */
+ * the next process on this host. If the chain leads to the slot with the index `wanted`, returns the process
+ * just before that slot in the chain. Otherwise, returns the last process of the chain. Returns NULL if the
+ * chain is too long to follow, or has a cycle. */
 const struct slot *table_follow_waits(const struct table *t, const struct slot *s, uint32_t wanted);
 
 /* Iterates over the pids of all live, visible processes in slot order. Set *index to 0 before the first call.

@@ -35,9 +35,10 @@ int work_begin_subscription(struct thread *t, struct proc *p, struct pid subscri
 /* Returns the path of the child that p is a part of, or "" if p is a child itself or belongs to none. The
  * string is valid until p's owner changes. */
 const char *work_part_of(const struct proc *p);
-/* Returns the writer id (base/metrics.h) for an update of a metric by the process `p`. `p` may be NULL. If a
- * child sets a labelled gauge, the value is valid only until the child's process exits. However, if the child
- * is a job or is running `terminate`, the value is a final result, and remains after the exit. */
+/* Returns the writer id (base/metrics.h) for an update of a metric by the process `p`. `p` may be NULL. The
+ * id also determines how long a gauge's value lasts. If a child sets a labelled gauge, the gauge's value is
+ * valid only until the child's process exits. However, if the child is a job or is running `terminate`, the
+ * value is a final result, and remains after the exit. */
 uint64_t work_metric_writer(const struct proc *p, bool sets_gauge);
 /* Counts the outcome of an exiting process, and removes it from its account. Call it before the slot is
  * freed. */

@@ -10,8 +10,8 @@
 #include "base/alloc.h"
 
 /* A coroutine is resumed only while at most 1/RESUME_STACK_DIVISOR of the thread's C stack is in use. The
- * coroutine may need all the rest of the stack, because only its own Lua stack limits how deeply it nests C
- * functions (STACK_BYTES in worker.c). */
+ * coroutine may need all the rest of the C stack, because the depth of its nested C calls is limited only by
+ * the size of the coroutine's Lua stack (see STACK_BYTES in worker.c). */
 static constexpr size_t RESUME_STACK_DIVISOR = 16;
 static constexpr size_t NAME_BYTES = 16; /* the kernel's limit */
 
@@ -73,8 +73,9 @@ struct thread_settings carrier_read_settings(void)
     return settings;
 }
 
-/* True if the calling thread's priority or affinity differs from `s->settings`, which the scheduler's first
- * workers inherited. A thread that the caller creates would inherit the difference. */
+/* True if the calling thread's priority or affinity differs from `s->settings`, the settings with which the
+ * scheduler's first workers started. A thread that the calling thread creates would then inherit the changed
+ * settings. */
 static bool has_own_settings(const struct sched *s)
 {
     struct thread_settings own = carrier_read_settings();
@@ -83,8 +84,9 @@ static bool has_own_settings(const struct sched *s)
 
 struct carrier *carrier_new(struct worker *home)
 {
-    /* The new thread inherits the caller's priority and affinity. If either has been changed, the new thread
-     * must not run other workers, or a background job could slow down the system thread. */
+    /* The new thread inherits the caller's priority and affinity. If either setting has been changed, the new
+     * thread must run no worker other than `home`. Without this rule, the settings of a background job could
+     * slow down the system thread. */
     if (!worker_is_system(home) && has_own_settings(home->sched))
         worker_pin(home);
 

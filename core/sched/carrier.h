@@ -3,23 +3,25 @@
  * Threads: the carrier's own thread, unless a function states otherwise.
  * Fails:   carrier_new returns NULL if memory runs out.
  *
- * There is one carrier for each worker, including the worker that is called the system thread. A carrier has
- * one worker as its *home*, but may run other workers briefly, and two carriers may exchange their homes
- * (visit.h). So whatever belongs to the OS thread, such as its id, its CPU clock or its stack, must be read
- * through worker_carrier, and no thread-local variable can identify a worker. */
+ * There is one carrier for each worker, and the "system thread" is also a worker, despite its name. Each
+ * carrier normally runs one worker, which is called the carrier's *home*. However, a carrier may run other
+ * workers briefly, and two carriers may exchange their homes (visit.h). Code must therefore use
+ * worker_carrier to read whatever belongs to the OS thread, such as the thread's id, CPU clock or stack. For
+ * the same reason, no thread-local variable can identify a worker. */
 #ifndef SCHED_CARRIER_H
 #define SCHED_CARRIER_H
 
 #include "sched/state.h"
 
 /* Returns the carrier for a thread that is about to be created for `home`. The carrier is new, unless an
- * earlier thread has failed to start the worker, in which case that thread's carrier is reused. Call this
+ * earlier thread has failed to start `home`, in which case that thread's carrier is reused. Call this
  * function on the creating thread. If the creating thread has changed its priority or affinity, the function
  * pins `home` to the new thread (worker_pin), unless `home` is the system thread. */
 struct carrier *carrier_new(struct worker *home);
 /* Records the calling thread's ids in `c`, and records that the thread now runs its home (carrier_enter). */
 void carrier_begin(struct carrier *c);
-/* Marks the carrier as ended. Call it when the thread has stopped running its home for good. */
+/* Marks the carrier as ended. Call this function when the thread has finished running its home and will never
+ * run it again. */
 void carrier_end(struct carrier *c);
 /* Frees all carriers, except those whose threads are stuck and have therefore not called carrier_end. Call it
  * on the thread that owns the scheduler. */
@@ -31,11 +33,13 @@ struct thread_settings carrier_read_settings(void);
 /* Sets the thread's home to the worker that the thread is running, and gives the thread that worker's
  * name. */
 void carrier_settle(struct carrier *c);
-/* Gives the name of `w` to the thread that is running `w`. Use it if `w` has become the home of a thread that
- * was visiting it (visit.h), and that thread has not called carrier_settle yet. Any thread. */
+/* Gives the name of `w` to the thread that is running `w`. Use this function if `w` has become the home of a
+ * thread that was only running `w` briefly (a visit; see visit.h), and that thread has not called
+ * carrier_settle yet. Any thread. */
 void carrier_rename(const struct worker *w);
-/* Returns the address below which the calling thread's stack is too full to resume a coroutine, or 0 if the
- * stack's bounds are unknown. Any thread. */
+/* Returns the lowest address to which the calling thread's stack may have grown when a coroutine is resumed.
+ * Below that address, too little stack is left for the coroutine. Returns 0 if the stack's bounds are
+ * unknown. Any thread. */
 uintptr_t carrier_stack_floor(void);
 
 /* Returns the thread that is running `w`, or that ran it last. Returns NULL if the scheduler has no threads.
@@ -81,8 +85,9 @@ static inline void carrier_leave(struct carrier *c, struct worker *w)
     atomic_store_explicit(&c->running, NULL, memory_order_relaxed);
 }
 
-/* Keeps the worker on the calling thread for ever. Call it before foreign code first runs on the worker,
- * because such code may have thread-local state. */
+/* Ties the worker permanently to the thread that runs it, so that no other thread runs the worker. Call this
+ * function before foreign code, such as a C module, first runs on the worker, because such code may have
+ * thread-local state. */
 static inline void worker_pin(struct worker *w)
 {
     /* relaxed: other threads use the flag only as a hint. */

@@ -14,8 +14,9 @@ bool cgroups_read_line(const char *dir, const char *name, char *line, size_t siz
     return ok;
 }
 
-/* In a container, `group` may be a path on the host, in which case the group's directory does not exist, and
- * only `root` does. */
+/* Calls `visit` with the directory of `group` under `root`, and then with each parent directory up to `root`.
+ * In a container, `group` may be the path that the group has outside the container. In that case the group's
+ * directory does not exist, and `root` is the only visited directory that does. */
 static void visit_upwards(const char *root, const char *group, void (*visit)(void *ctx, const char *dir),
                           void *ctx)
 {

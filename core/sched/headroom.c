@@ -19,9 +19,9 @@
 static const char *const own_keys[] = {"\nRssAnon:", "\nRssShmem:", "\nVmSwap:", NULL};
 
 /* The keys in memory.stat whose values, in bytes, add up to a group's memory. Each row is an alternative set
- * of keys. The rows are tried in order, and the first row whose first key is in the file is used. The
- * kernel's counts of active and inactive pages include shared memory. Unlike `anon`, those counts omit the
- * pages that a program has freed lazily. */
+ * of keys. The rows are tried in order, and the first row whose first key is in the file is used. The values
+ * of `active_anon` and `inactive_anon` include shared memory. Unlike the value of `anon`, those two values
+ * omit the pages that a program has freed lazily. */
 static const char *const group_keys[][8] = {
     {"\ntotal_active_anon ", "\ntotal_inactive_anon ", "\ntotal_unevictable ",
      "\ntotal_swap "}, /* cgroup v1 */
@@ -66,8 +66,9 @@ static void close_group(const struct headroom *h)
     close_if_open(h->swapped_fd);
 }
 
-/* Makes the group in `dir` the one that `h` measures, if the group's memory limit is the lowest so far. If no
- * group has a limit, the program's own group is chosen, because that group may get a limit later. */
+/* Selects the group in `dir` as the group to measure, if its memory limit is the lowest of the groups visited
+ * so far. `ctx` points to the struct headroom. If no group has a limit, the program's own group is chosen,
+ * because that group may get a limit later. */
 static void consider_group(void *ctx, const char *dir)
 {
     struct headroom *h = ctx;
@@ -75,7 +76,8 @@ static void consider_group(void *ctx, const char *dir)
     const char *name = is_v1 ? "memory.limit_in_bytes" : "memory.max";
     uint64_t limit = limit_in(dir, name);
 
-    /* cgroup v1 limits the sum of memory and swap. */
+    /* In cgroup v1, the `memsw` file limits the sum of memory and swap, so the memory limit is subtracted to
+     * get the swap limit. */
     uint64_t swap = limit_in(dir, is_v1 ? "memory.memsw.limit_in_bytes" : "memory.swap.max");
     h->swap_bytes = smaller(h->swap_bytes, is_v1 && limit < h->machine_bytes ? minus(swap, limit) : swap);
 
@@ -238,8 +240,9 @@ bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total, uint64
 
     struct headroom_reading node = headroom_read(h);
     /* If other clients have buffers as large as `bytes`, more such buffers are likely to follow. The node
-     * then needs room to produce another buffer, which takes LARGE_COPIES copies, and room to keep that
-     * buffer. This extra room is capped at the total size of the other clients' buffers. */
+     * then needs room for the LARGE_COPIES copies of the data that exist while another buffer is produced,
+     * and room for the finished buffer. This extra room is capped at the total size of the other clients'
+     * buffers. */
     uint64_t used = node.used + coming + smaller((LARGE_COPIES + 1) * bytes, minus(total, bytes));
     if (used <= node.limit - node.limit / REFUSING_PART || used + total <= headroom_scale(node))
         return false;

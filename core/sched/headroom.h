@@ -3,12 +3,13 @@
  * Threads: any, between headroom_open and headroom_close.
  * Fails:   a file that cannot be read is treated as reporting no limit and no used memory.
  *
- * The limit is the machine's memory or the lowest limit of a control group, whichever is smaller, plus the
- * swap that the node may use. Only memory that the kernel cannot reclaim counts as used, so cached files do
- * not count. If a group's limit applies, the used memory is that of the whole group, which includes the
- * store's agents and the supervised programs. Without such a limit, only the memory of this OS process
- * counts. The kernel's estimate of the machine's available memory is not used, because it omits caches such
- * as the ZFS cache. */
+ * The node's limit is a memory limit plus the swap that the node may use. The memory limit is the machine's
+ * memory or the lowest limit of the node's control groups, whichever is smaller. Only memory that the kernel
+ * cannot reclaim counts as used, so cached files do not count. If a group's limit applies, the used memory is
+ * that of the whole group, which includes other OS processes: the store's agents and the supervised programs.
+ * If no group's limit applies, only the memory of this OS process counts. This module ignores the kernel's
+ * estimate of the machine's available memory, because that estimate does not count some caches, such as the
+ * ZFS cache, as available. */
 #ifndef SCHED_HEADROOM_H
 #define SCHED_HEADROOM_H
 
@@ -54,13 +55,15 @@ bool headroom_is_short(struct headroom_reading node);
 /* Like headroom_is_short, but uses the last reading that any thread has made, however old that reading is. */
 bool headroom_was_short(struct headroom *h);
 
-/* True if the node is short of memory, and has no room for a server's connections to double their memory use.
- * `total` is the number of bytes that the connections use. `coming` is the number of bytes that the clients
- * can add before the server next runs, and those bytes count as used. While `total` + `coming` is less than
- * 1/BUFFERS_PART of the limit, this function and headroom_refuses return false without reading any file. */
+/* True if the node is short of memory (headroom_is_short), and has no room for a server's connections to
+ * double their memory use. `total` is the number of bytes that the connections use. `coming` is the number of
+ * bytes that the clients can add to the kernel's socket buffers before the server next reads its sockets.
+ * Those bytes count as used memory. While `total` + `coming` is less than 1/BUFFERS_PART of the limit, this
+ * function and headroom_refuses return false without reading any file. */
 bool headroom_is_tight(struct headroom *h, uint64_t total, uint64_t coming);
 /* True if the node cannot spare `bytes` for one client of a server. `total` is the size of all the server's
- * buffers, including `bytes`. A true result is counted as a refusal. */
+ * buffers, including `bytes`. `coming` has the same meaning as in headroom_is_tight. If the result is true,
+ * this function calls headroom_count_refusal. */
 bool headroom_refuses(struct headroom *h, uint64_t bytes, uint64_t total, uint64_t coming);
 
 /* Records a refusal, which means that a client, a message or durable work was refused, delayed or ended

@@ -2,10 +2,12 @@
  * for each threshold. sched/headroom.c applies the thresholds to the node and its servers, and
  * vm/hooks/budget.h applies them to a worker.
  *
- * A name that ends in _PART is a divisor: 8 means an eighth. The node's *limit* is the memory use at which
- * the kernel kills the node (headroom.h). The *scale* is worker_memory_mb if that option is set, and
- * otherwise the node's limit minus a reserve (RESERVE_PART). The percentages below say how much of the node's
- * limit is in use. */
+ * A name that ends in _PART is a divisor: if its value is 8, "this part" in its comment means an eighth. The
+ * node's *limit* is the memory use at which the kernel kills the node (headroom.h). The *scale* is the amount
+ * of memory against which most thresholds are measured. It is worker_memory_mb if that option is set, and
+ * otherwise the node's limit minus a reserve (RESERVE_PART). A worker's *share* of the scale is the scale
+ * divided by the number of workers, or the size of the worker's heap if that is larger. The percentages below
+ * say how much of the node's limit is in use. */
 #ifndef SCHED_MEMORY_THRESHOLDS_H
 #define SCHED_MEMORY_THRESHOLDS_H
 
@@ -19,68 +21,71 @@
  * those of a large node. */
 #define RESERVE_LEAST_BYTES (8u << 20)
 /* When only this part of the scale is free (85 % of the node's limit is in use), a worker surveys its heap,
- * and a server stops accepting connections and stops reading ahead. The worker and the server react this
- * early because their measures need time to take effect. In a *survey*, the worker collects its garbage and,
- * if memory is still short (CROWDED_PART), finds out what is using its heap. */
+ * and a server stops accepting connections and stops reading ahead on its open connections. The worker and
+ * the server react this early because these countermeasures need time to take effect. In a *survey*, the
+ * worker collects its garbage and, if memory is still short (CROWDED_PART), finds out what is using its
+ * heap. */
 #define SHORT_PART 8u
 /* If only this part of the scale is free after a garbage collection (73 % of the node's limit is in use), a
  * worker puts children to sleep, and may refuse work. The gap between this threshold and SHORT_PART leaves
- * room for garbage, so that surveys are rare. */
+ * room for garbage, so that the heap seldom grows enough to cause another survey. */
 #define CROWDED_PART 4u
-/* Children are put to sleep until this part of the scale is free, so that one survey makes room for many
- * other children to wake up. */
+/* A worker that puts children to sleep continues until this part of the scale is free. One survey then makes
+ * room for many other children to wake up. */
 #define RELIEVED_PART 2u
 /* When only this part of the node's limit is free (87.5 % is in use), a server refuses input and drops
- * output. These measures lose requests, so they begin later than the measures that only delay requests. */
+ * output. These countermeasures lose requests, so they begin later than those at SHORT_PART, which only delay
+ * requests. */
 #define REFUSING_PART 8u
 
 /* --- what is too small to matter ---
  * A healthy node may use most of its memory permanently, so a high percentage alone does not make a worker or
  * a server react. */
 
-/* If worker_memory_mb is set, a behaviour or a message that is smaller than this part of that limit is never
- * blamed for a shortage, and never refused. */
+/* If worker_memory_mb is set, this part of worker_memory_mb is too small to matter. A behaviour that uses
+ * less memory is never blamed for a shortage, and a smaller message is never refused. */
 #define SMALL_PART 8u
-/* Without worker_memory_mb, a behaviour or a message that is smaller than this part of the free memory is
- * never blamed for a shortage, and never refused. A worker whose whole heap is that small does not react to a
- * shortage, because the heap could still double twice. */
+/* Without worker_memory_mb, this part of the node's free memory is too small to matter. A behaviour that uses
+ * less memory is never blamed for a shortage, and a smaller message is never refused. A worker whose whole
+ * heap is below this size does not react to a shortage, because the heap could still double twice. */
 #define SMALL_FREE_PART 4u
-/* Even if no memory is free, a behaviour, a message or a heap is too small to matter if it is below this part
- * of the worker's share of the scale. If every worker uses that much, the total still fits into the reserve.
- * Anything below SMALL_LEAST_BYTES is always too small to matter, because dozor's own modules take half of
- * SMALL_LEAST_BYTES. */
+/* Even if no memory is free, a behaviour, a message or a heap is too small to matter if its size is below
+ * this part of the worker's share of the scale. If every worker uses that much, the total still fits into the
+ * reserve. Anything below SMALL_LEAST_BYTES is always too small to matter, because dozor's own Lua modules
+ * alone use half of SMALL_LEAST_BYTES. */
 #define SMALL_SHARE_PART  32u
 #define SMALL_LEAST_BYTES (2u << 20)
 /* On a node that is short of memory, an idle worker collects its garbage if its heap is larger than this. */
 #define IDLE_LEAST_BYTES (2 * SMALL_LEAST_BYTES)
 /* A server is not blamed for a shortage if its buffers total less than this part of the node's limit. */
 #define BUFFERS_PART 32u
-/* The memory that a connection can use while its server is reacting to a shortage (SHORT_PART). This amount
- * covers the connection's two processes, one request and one read of SHORT_READ_BYTES. */
+/* The memory that one connection is assumed to need while its server is reacting to a shortage (SHORT_PART).
+ * This amount covers the connection's two processes, one request and one read of SHORT_READ_BYTES. */
 #define CONNECTION_BYTES 8192u
 #define SHORT_READ_BYTES 4096u
 /* SO_SNDBUF of a connection while its server is reacting to a shortage. The kernel doubles the value, and the
  * doubled size is enough for a typical response. */
 #define SMALL_SOCKET_BYTES 16384
 /* Linux's default size of a socket's receive buffer. A client that is sending fills that buffer whenever the
- * connection's worker is late in reading it, and the node cannot prevent this. A server therefore counts the
- * whole buffer as used in advance. */
+ * connection's worker is late in reading it, and the node cannot stop the client from doing so. A server
+ * therefore counts the whole buffer as used in advance. */
 #define RECEIVE_WINDOW_BYTES (128u << 10)
-/* Together, the receive buffers count for at most this part of the node's limit, because thousands of clients
- * do not all fill their buffers at once. With this cap, a node that uses only half of its memory refuses no
- * client. */
+/* The total that a server counts in advance for receive buffers is capped at this part of the node's limit,
+ * because thousands of clients do not all fill their buffers at once. With this cap, a node that uses only
+ * half of its memory refuses no client. */
 #define RECEIVE_WINDOWS_PART 3u
 
 /* --- large blocks --- */
 
-/* A block is large if it exceeds both this size and the worker's step (see STEP_PART). Smaller blocks fit
- * into the reserve. */
+/* A block of memory counts as large if it exceeds both this size and the heap growth after which the worker
+ * measures the node's memory again (STEP_PART). Smaller blocks fit into the reserve. */
 #define LARGE_LEAST_BYTES (1u << 20)
-/* A large string has this many copies before the turn that creates it ends: in a buffer, as a string, and in
- * a message. */
+/* The number of copies of a large string that exist before the end of the process's turn that creates the
+ * string: one in a buffer, one as a Lua string, and one in a message. */
 #define LARGE_COPIES 3u
-/* The longest time that other workers wait for one turn that allocates large blocks. A turn that lasts longer
- * is assumed to be a long computation. */
+/* A worker that needs a large block may have to wait while a turn on another worker allocates large blocks
+ * (budget_await_room). This is the longest wait for one such turn. A turn that lasts longer is assumed to be
+ * a long computation. */
 #define LARGE_TURN_MS 2000u
 
 /* --- how often to look --- */
@@ -90,13 +95,14 @@
  * their measurements. Near the limit the steps shrink, down to STEP_LEAST_BYTES. */
 #define STEP_PART        64u
 #define STEP_LEAST_BYTES (128u << 10)
-/* The cost of a survey is proportional to the size of the heap, so the next survey waits until the heap has
- * grown by at least this part of its size after the last survey. */
+/* The cost of a survey is proportional to the size of the heap. The next survey therefore waits until the
+ * heap has grown by at least this part of the size that the heap had after the last survey. */
 #define SURVEY_GROWTH_PART 16u
 /* A reading of the node's memory use is valid for one millisecond, plus another millisecond for each
  * FILL_BYTES_PER_MS bytes that the node can allocate before it reaches the CROWDED_PART threshold. No machine
- * provides FILL_BYTES_PER_MS of new pages in a millisecond, so the node cannot reach the threshold sooner. A
- * reading is valid for at most READING_MAX_MS, because the container may be resized. */
+ * can supply FILL_BYTES_PER_MS bytes of new pages in a millisecond, so the node cannot reach the threshold
+ * before the reading expires. A reading is valid for at most READING_MAX_MS, because the container may be
+ * resized. */
 #define FILL_BYTES_PER_MS (64u << 20)
 #define READING_MAX_MS    100u
 

@@ -22,8 +22,8 @@
  * thread. */
 void worker_wake(struct worker *w);
 /* Like worker_wake, for a caller that is running a round of the worker `from`. Also records how long the
- * wakeup takes. The woken thread may displace the caller from its core, and that delay must not count towards
- * the duration of the round (visit_step). */
+ * wakeup takes, so that visit_step can subtract that time from the round's duration. A wakeup can be slow,
+ * because the woken thread may displace the caller from the caller's core. */
 void worker_wake_from(struct worker *from, struct worker *w);
 /* Makes `from` wake `thread` at its next worker_wake_owed, or once it has delayed OWED_MESSAGES wakeups. In a burst
  * of messages, a receiver that shares the sender's core would otherwise displace it after every few. */
@@ -39,7 +39,8 @@ bool worker_has_work(struct worker *w);
 
 /* Runs one scheduler round without blocking. Returns true if any work was done. */
 bool sched_step(struct worker *w);
-/* Like sched_step, but takes the current time from `now_ns`. Use it if you have just read the clock. */
+/* Like sched_step, but takes the current time from `now_ns`. Use this function if you have just read the
+ * clock. */
 bool sched_step_at(struct worker *w, uint64_t now_ns);
 /* Returns the time at which the thread's next timer is due, or TIME_FOREVER. */
 uint64_t sched_next_ns(struct worker *w);

@@ -1,7 +1,7 @@
 /* section.h - tracks whether a worker's thread is inside the core, and can lock the thread out permanently.
  * Owns:    struct section of each worker.
  * Threads: call section_enter and section_leave on the thread that runs the worker. Any thread may call
- *          section_close, and after that section_is_empty.
+ *          section_close, and may then call section_is_empty.
  * Fails:   never.
  *
  * A thread leaves the core to run the user's Lua or C code, which may never return. Another thread may end

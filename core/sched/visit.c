@@ -21,13 +21,15 @@ static uint64_t later_of(uint64_t a_ns, uint64_t b_ns)
 
 /* --- who holds a worker --- */
 
-/* `lending.holder` is one of the following values, or a thread index. A thread index means that a visitor
- * holds the worker, and identifies the visitor's home. The sleeper may take that home in exchange for its
- * own. */
+/* `lending.holder` tells which thread *holds* the worker, which means that only that thread may run the
+ * worker. The field is either one of the following values or a thread index. A thread index means that a
+ * visitor (a visiting thread) holds the worker, and is the index of the visitor's home. The worker's sleeper
+ * (visit.h) may then exchange homes with the visitor. */
 enum : uint32_t {
     HELD_AT_HOME = THREADS_MAX, /* held by the thread that has the worker as its home */
     HELD_BY_NOBODY,             /* the worker is lent, and has no visitor */
-    /* Held by a visitor that cannot give up its home. Only the system thread has such visitors. */
+    /* The worker is held by a visitor that cannot give up its own home, so the sleeper must wait until the
+     * visit ends. Only the system thread is visited in this way. */
     HELD_BRIEFLY,
 };
 
@@ -66,8 +68,8 @@ static bool try_to_return(struct carrier *c, struct worker *w, uint32_t visitor)
     return has_returned;
 }
 
-/* Ends the loan of `w`. Returns the worker that the sleeper holds afterwards: `w`, or the home of its
- * visitor. */
+/* Ends the loan of `w`. Returns the worker that the sleeper holds afterwards. That worker is `w`, unless `w`
+ * has a visitor, in which case it is the visitor's home. */
 static struct worker *take_back(struct worker *w)
 {
     for (;;) {
@@ -120,8 +122,8 @@ static void start_timer(struct worker *w, uint64_t delay_ns)
 }
 
 /* Makes the nudge expire in about NUDGE_NS. `now_ns` may be stale. Any thread. Setting the timerfd can take
- * longer than handling several requests, so a running timer is left alone. When that timer fires too early,
- * the sleeper sets it again for the remaining time (take_nudge). */
+ * longer than handling several requests, so this function does not set a timerfd that is already running.
+ * When the timerfd then fires too early, the sleeper sets it again for the remaining time (take_nudge). */
 static void restart_nudge(struct worker *w, uint64_t now_ns)
 {
     /* Most visits return here without a store, so the cache line of `nudge_ns` stays shared between the
@@ -137,24 +139,25 @@ static void restart_nudge(struct worker *w, uint64_t now_ns)
 /* Makes sure that the sleeper wakes within NUDGE_NS. Any thread. */
 static void set_nudge(struct worker *w, uint64_t now_ns)
 {
-    /* While a worker is watched, only visit_watch postpones its nudge. The nudge therefore expires, and ends
-     * the watch, once the watcher has no events to handle or is too busy to handle them. relaxed: even if the
-     * value is stale, the sleeper wakes in time. */
+    /* If `w` is watched (visit.h), this function does not postpone a pending nudge; only visit_watch does. So
+     * once the watcher has no events to handle, or is too busy to handle them, the nudge expires and ends the
+     * watch.
+     * relaxed: even if the value of `watcher` is stale, the sleeper wakes in time. */
     bool is_watched = atomic_load_explicit(&w->lending.watcher, memory_order_relaxed) != nullptr;
     if (!is_watched || nudge_due_ns(w) == 0)
         restart_nudge(w, now_ns);
 }
 
-/* Call when the timer has fired. Returns true if the nudge has expired. If the nudge has been postponed, sets
- * the timer again and returns false. */
+/* Call when the nudge's timerfd has fired. Returns true if the nudge has expired. If the nudge has been
+ * postponed, sets the timerfd again and returns false. */
 static bool take_nudge(struct worker *w)
 {
     uint64_t expiries, due_ns = nudge_due_ns(w);
     (void)!read(w->lending.nudge, &expiries, sizeof expiries);
 
     do {
-        /* The subtraction wraps around, so `left_ns` is huge if `due_ns` has passed, or if a test has stopped
-         * the node's clock. */
+        /* If `due_ns` has passed, or if a test has stopped the node's clock, the subtraction wraps around.
+         * `left_ns` is then huge, and the nudge counts as expired. */
         uint64_t left_ns = due_ns - uv_hrtime();
         if (left_ns > BRIEF_NS && left_ns <= NUDGE_NS) {
             start_timer(w, left_ns);
@@ -168,8 +171,9 @@ static bool take_nudge(struct worker *w)
 
 /* --- the pace of a worker --- */
 
-/* Adds a duration to a moving average. The duration is capped, so that a single long round or preemption does
- * not push the average over `limit_ns`. */
+/* Adds the duration from `from_ns` to `to_ns` to a moving average. `limit_ns` is the threshold with which the
+ * average will be compared. The duration is capped, so that a single long round or preemption does not push
+ * the average over that threshold. */
 static void add_sample(uint64_t *average_ns, uint64_t from_ns, uint64_t to_ns, uint64_t limit_ns)
 {
     uint64_t ns = later_of(from_ns, to_ns) - from_ns;
@@ -184,16 +188,17 @@ uint64_t visit_step(struct worker *w, uint64_t now_ns)
     ASSERT(worker_is_here(w));
 
     now_ns = later_of(now_ns, w->thread.now_ns);
-    /* In a round that is shorter than TINY_NS, the first message is sent soon after the round starts. The
-     * start time therefore serves as the time of that message, which saves a clock read. */
+    /* If the worker's average round is shorter than TINY_NS, a round sends its first message soon after the
+     * round starts. The round's start time is then recorded as the time of that message, which saves a clock
+     * read. */
     if (l->posted_ns == 0 && l->small_round_ns < TINY_NS)
         l->posted_ns = now_ns;
 
     bool has_worked = sched_step_at(w, now_ns);
     uint64_t end_ns = worker_read_clock(w);
 
-    /* The time spent on waking threads is excluded. Otherwise the wakeups would make the rounds count as
-     * long, and visits would never begin to replace the wakeups. */
+    /* The round's duration excludes the time spent on waking threads. A worker is visited only if its rounds
+     * are brief, so including that time would keep visits from ever replacing the wakeups. */
     uint64_t own_end_ns = end_ns - l->waking_ns;
     if (has_worked) {
         add_sample(&l->round_ns, now_ns, own_end_ns, BRIEF_NS);
@@ -209,8 +214,8 @@ bool visit_may_lend(const struct worker *w)
 {
     const struct lending *l = &w->lending;
     /* A worker that is about to stop or to renew its Lua state is not lent, because only the worker's own
-     * thread stops it or renews the state.
-     * relaxed: `stopping` is read again at the next visit. */
+     * thread may do either.
+     * relaxed: a stale value of `stopping` is harmless, because the flag is read again at the next visit. */
     bool is_ending =
         atomic_load_explicit(&w->stopping, memory_order_relaxed) || !pid_is_none(w->renews_after);
     bool needs_its_thread = is_ending || worker_is_pinned(w) || visit_is_watcher(w);
@@ -275,8 +280,9 @@ static bool plan_visit(struct worker *from, struct worker *w)
 }
 
 /* Called when the system thread has sent a message to `w` and cannot visit `w`. Counts the system thread's
- * rounds that send such a message while `w` is idle, as long as they are less than NUDGE_NS apart. After
- * WATCH_AFTER such rounds, `w` starts to watch the system thread (visit.h). */
+ * rounds that send such a message while `w` is idle. The count restarts if the receiver changes, or if two
+ * such rounds are NUDGE_NS or more apart. Once the count has reached WATCH_AFTER, `w` starts to watch the
+ * system thread (visit.h). */
 static void note_fed(struct worker *system, struct worker *w)
 {
     struct lending *l = &system->lending;
@@ -314,8 +320,8 @@ void visit_or_wake(struct worker *from, struct worker *w, bool may_wait)
 /* --- the visitor --- */
 
 /* Runs a round of `w`. Then runs the event loop of `w` if the round has left work for the loop, such as a
- * descriptor to register. The visitor can ignore timers that are due later, because the sleeper wakes soon
- * after the last visit and then waits for those timers. */
+ * descriptor to register. The visitor can ignore the timers of `w` that are not due yet, because the sleeper
+ * wakes soon after the last visit and then waits for those timers. */
 static void run_guest_round(struct worker *w, uint64_t now_ns)
 {
     if (now_ns >= w->next_loop_ns)
@@ -329,8 +335,8 @@ static void run_guest_round(struct worker *w, uint64_t now_ns)
     timers_arm(&w->thread, w->thread.now_ns);
 }
 
-/* Puts the visited worker back to sleep, and returns the thread to its home. Returns false if the sleeper has
- * taken that home. */
+/* Puts the visited worker `w` back to sleep, and makes the calling thread run its own home again. Returns
+ * false if the sleeper of `w` has taken that home. */
 static bool end_visit(struct carrier *c, struct worker *w, uint32_t visitor, uint64_t now_ns)
 {
     /* seq_cst: as in sleep_in_loop (worker.c). */
@@ -348,8 +354,8 @@ static bool end_visit(struct carrier *c, struct worker *w, uint32_t visitor, uin
     return true;
 }
 
-/* Runs one round of `w`, which the thread has just entered by storing `visitor` in `holder`. Returns the time
- * after the round. */
+/* Runs one round of `w`, and ends the visit. The thread must have just taken `w` by passing `visitor` to
+ * try_to_enter. Returns the time after the round. */
 static uint64_t stay(struct carrier *c, struct worker *w, uint32_t visitor, uint64_t now_ns)
 {
     set_nudge(w, now_ns);
@@ -359,8 +365,8 @@ static uint64_t stay(struct carrier *c, struct worker *w, uint32_t visitor, uint
         run_guest_round(w, now_ns);
     now_ns = later_of(now_ns, w->thread.now_ns);
 
-    /* If `w` was pinned during the visit, it stays with this thread. The nudge then wakes the sleeper of `w`,
-     * which takes this thread's former home. */
+    /* If `w` was pinned during the visit, `w` becomes this thread's home. The nudge then wakes the sleeper of
+     * `w`, and the sleeper takes this thread's former home. */
     if (worker_is_pinned(w) || !end_visit(c, w, visitor, now_ns)) {
         ASSERT(visitor != HELD_BRIEFLY);
         w->next_loop_ns = 0; /* the sleeper may have woken for an event of this loop */
@@ -371,7 +377,8 @@ static uint64_t stay(struct carrier *c, struct worker *w, uint32_t visitor, uint
 
 static uint64_t visit(struct carrier *c, struct worker *w, uint64_t now_ns)
 {
-    /* The thread that clears `asleep` must make sure that `w` runs. seq_cst: as in worker_wake. */
+    /* Whichever thread changes `asleep` to AWAKE must make sure that `w` runs.
+     * seq_cst: as in worker_wake. */
     if (atomic_exchange_explicit(&w->asleep, AWAKE, memory_order_seq_cst) == AWAKE)
         return now_ns;
 
@@ -383,8 +390,8 @@ static uint64_t visit(struct carrier *c, struct worker *w, uint64_t now_ns)
     return now_ns;
 }
 
-/* True once several workers have been ready for BRIEF_NS without a break. Each of those workers should then
- * run on its own thread. */
+/* True once this thread has been crowded (see `crowded_ns` in state.h) for more than BRIEF_NS without a
+ * break. The workers in `c->due` should then run on their own threads. */
 static bool is_crowded(struct carrier *c, uint64_t now_ns)
 {
     if (c->due_count == 1 && !worker_has_work(c->home))
@@ -425,8 +432,9 @@ uint64_t visit_due(struct carrier *c, uint64_t now_ns)
 /* --- the sleeper --- */
 
 /* Returns how long the sleeper may wait, or TIME_FOREVER. Normally the result is libuv's timeout, which is
- * rounded up to whole milliseconds so that timers share wakeups. After a nudge, the result is the exact time
- * until the next timer, because the rounding would add a millisecond to a timer that a visit has started. */
+ * rounded up to whole milliseconds so that timers share wakeups. If the nudge ended the previous sleep, the
+ * result is the exact time until the next timer. Rounding in that case would delay a timer that was started
+ * during a visit by an extra millisecond. */
 static uint64_t sleep_limit_ns(const struct worker *w)
 {
     int timeout_ms = uv_backend_timeout(&w->loop);
@@ -438,8 +446,8 @@ static uint64_t sleep_limit_ns(const struct worker *w)
     return exact_ns < rounded_ns ? exact_ns : rounded_ns;
 }
 
-/* Waits for the nudge, or for an event of `loop_fd`. If `loop_fd` is -1, no event ends the wait. Returns true
- * after a nudge. */
+/* Waits at most `limit_ns` for the nudge or for an event of `loop_fd`. Pass -1 as `loop_fd` to wait only for
+ * the nudge. Returns true if the nudge ended the wait. */
 static bool await_nudge(struct worker *w, int loop_fd, uint64_t limit_ns)
 {
     struct pollfd fds[] = {{.fd = w->lending.nudge, .events = POLLIN}, {.fd = loop_fd, .events = POLLIN}};
@@ -455,7 +463,8 @@ static bool await_nudge(struct worker *w, int loop_fd, uint64_t limit_ns)
     return false;
 }
 
-/* Returns the worker that should poll the loop of `w` during this sleep, or NULL. */
+/* Returns the worker that should watch `w` (visit.h) during the coming sleep of `w`, or NULL if no worker
+ * should. */
 static struct worker *choose_watcher(struct worker *w)
 {
     if (w->lending.fed_count < WATCH_AFTER)
@@ -485,8 +494,9 @@ bool visit_lend(struct worker *w)
 
     bool was_nudged;
     if (watcher) {
-        /* seq_cst: pairs with visit_is_watcher. If the watcher is already awake, so that worker_wake does
-         * nothing, the watcher still reads `l->watcher` before it next sleeps. */
+        /* seq_cst: pairs with visit_is_watcher. If the watcher is already awake, worker_wake does nothing.
+         * The watcher still learns that it must watch, because it reads `l->watcher` before it next
+         * sleeps. */
         atomic_store_explicit(&l->watcher, watcher, memory_order_seq_cst);
         worker_wake(watcher);
         was_nudged = await_nudge(w, -1, TIME_FOREVER); /* the watcher's visits also fire the timers */
@@ -504,8 +514,10 @@ bool visit_lend(struct worker *w)
         return true;
     }
 
-    /* The visitor now has `w` as its home, but would take the name of `w` only after the current turn. That
-     * turn may never end, so the visitor's thread is renamed here. acquire: pairs with sched_turn_begin. */
+    /* The visitor now has `w` as its home. A thread is named after its home, but the visitor would rename
+     * itself only after the current turn of `w`. That turn may never end, so the sleeper renames the visitor
+     * here.
+     * acquire: pairs with sched_turn_begin. */
     if (atomic_load_explicit(&w->turn, memory_order_acquire) != 0)
         carrier_rename(w);
     carrier_settle(c);
@@ -534,9 +546,10 @@ bool visit_watch(struct worker *w)
         return true;
 
     if (!try_to_enter(c, system, HELD_BRIEFLY)) {
-        /* The system thread's event may remain pending, and would then make every poll return at once. This
-         * worker therefore stops watching, and the system thread's sleeper handles the event when the nudge
-         * wakes it. relaxed: as for the store that clears `watcher` in visit_lend. */
+        /* This thread could not visit the system thread, so the event of the system thread's loop may remain
+         * pending, and would then make every poll return at once. `w` therefore stops watching. The system
+         * thread's sleeper handles the event after the nudge.
+         * relaxed: as for the store that clears `watcher` in visit_lend. */
         atomic_store_explicit(&system->lending.watcher, nullptr, memory_order_relaxed);
         return true;
     }

@@ -4,36 +4,38 @@
  * Fails:   visit_init, if no descriptor is free.
  *
  * Waking a thread costs many times as much as handling a typical message. So a worker whose recent rounds
- * were brief *lends* itself while it sleeps, which means that another thread may run it. The worker's own
- * thread is then called the *sleeper*. Another worker that sends a message to a lent worker does not wake it,
- * provided that the sender's recent rounds have ended soon after sending their messages. Instead, the
- * sender's thread finishes its round and then *visits* the receiver, which means that it runs one of the
- * receiver's rounds. The system thread visits and is visited like any worker. A chain of requests on a
- * lightly loaded node therefore stays on one thread. Under load, rounds grow longer, and each worker runs on
- * its own thread again.
+ * (round.h) were brief *lends* itself while it sleeps, which means that another thread may run the worker.
+ * The worker's own thread is then called the *sleeper*. A worker that sends a message to a lent worker does
+ * not wake the sleeper, provided that the sender's recent rounds have ended soon after sending their
+ * messages. Instead, the sender's thread finishes its round and then *visits* the receiver: the thread runs
+ * one of the receiver's rounds. The system thread visits and is visited like any worker. A chain of requests
+ * on a lightly loaded node therefore stays on one thread. Under load, rounds grow longer, and each worker
+ * runs on its own thread again.
  *
  * The sender's round or the visit may turn out to be long. A kernel timer, the *nudge*, is therefore set in
- * advance to wake the sleeper. Further visits postpone the nudge. If the sleeper wakes for any reason while
- * its home (carrier.h) has a visitor, the two threads exchange their homes. A long turn therefore delays
- * another worker by at most NUDGE_NS.
+ * advance to wake the sleeper. Further visits postpone the nudge. A thread's own worker is called its *home*
+ * (carrier.h). If the sleeper wakes for any reason while another thread is visiting the sleeper's home, the
+ * two threads exchange their homes. A long turn therefore delays another worker by at most NUDGE_NS.
  *
- * A *pinned* worker (worker_pin) is never lent, and its thread visits only the system thread, whose rounds
- * are bounded.
+ * A *pinned* worker (worker_pin) is never lent. Its thread may visit only the system thread, because a round
+ * of the system thread takes a bounded time.
  *
  * If the receiver of a message from another node is not lent, the message wakes two threads: the system
  * thread and then the receiver's thread. So after a series of such messages, the receiver *watches* the
- * system thread, which means that it polls the system thread's event loop while sleeping. The system thread's
- * sleeper then waits only for the nudge.
+ * system thread: while the receiver sleeps, its thread also polls the system thread's event loop. The system
+ * thread's sleeper then waits only for the nudge.
  *
- * README.md has a diagram of who holds a worker, and explains why no wakeup is lost. */
+ * README.md has a diagram that shows which thread *holds* (may run) a worker at each stage, and explains why
+ * no wakeup is lost. */
 #ifndef SCHED_VISIT_H
 #define SCHED_VISIT_H
 
 #include "sched/state.h"
 
-/* A worker is lent only if its average round is shorter than this. Several ready workers also share one
- * thread for at most this long. Keep this value below the time that a batch of 64 remote calls takes, or the
- * calling node and the called node would take turns instead of working at the same time. */
+/* A worker is lent only if its average round is shorter than BRIEF_NS. BRIEF_NS is also the longest time for
+ * which several workers that have work to do share one thread. Keep the value below the time that a batch of
+ * 64 remote calls takes. Otherwise the calling node and the called node would take turns instead of working
+ * at the same time. */
 #define BRIEF_NS 30000u
 /* A sender visits a receiver only if, on average, the sender's rounds end less than this long after they send
  * their first message. */

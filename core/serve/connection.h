@@ -45,12 +45,13 @@ void connection_name_route(struct thread *t, struct pid pid, uint64_t ref, const
 /* Lets the request with this ref open a WebSocket from any origin. Does nothing unless `pid` is a connection
  * on this thread. */
 void connection_allow_origin(struct thread *t, struct pid pid, uint64_t ref);
-/* Attaches the file `fd` to the call `ref`, and takes ownership of `fd`. If the reply to that call is a
- * REPLY_FILE, the body is read from the file, starting at the offset `at`. Any other reply closes the file.
+/* Attaches the file `fd` to the request `ref` of the connection `pid`, and takes ownership of `fd`. If the
+ * reply to that request is a REPLY_FILE (reply.h), the reply's body is read from the file, starting at the
+ * offset `at`. After any other reply, the connection closes the file.
  *
- * Returns false, and the caller keeps `fd`, if `pid` is not a connection with a socket on this thread, or if
- * the call has been answered. Also returns false if the connection already holds a file, so that pipelined
- * requests cannot use up the descriptors. */
+ * Returns false if `pid` is not a connection on this thread, if the connection has no socket, or if the
+ * request has been answered. Also returns false if the connection already holds a file, so that pipelined
+ * requests cannot use up the descriptors. After a false result, the caller still owns `fd`. */
 bool connection_attach_file(struct thread *t, struct pid pid, uint64_t ref, int fd, uint64_t at);
 /* Formats an address, such as "10.0.0.7:40112" or "[::1]:40112". */
 void connection_format_address(const struct sockaddr_storage *address, char out[PEER_TEXT]);

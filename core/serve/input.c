@@ -201,8 +201,9 @@ void input_count(struct connection *c)
     c->buffered = bytes;
     uint64_t all = set_share(c, bytes + unanswered);
 
-    /* Input that is left in the socket also counts towards the container's memory. A refused client keeps
-     * sending, so the connection's `is_receiving` stays unchanged until the connection is closed. */
+    /* `waiting` includes the input that holds_back leaves in the socket, because the kernel's buffers also
+     * count towards the container's memory. A client keeps sending after its input has been refused, so
+     * `is_receiving` then stays unchanged until the connection is closed. */
     size_t waiting = bytes + (bytes > 0 && holds_back(c) ? count_arrived(c) : 0);
     if (!c->was_refused)
         set_counted(&c->is_receiving, &c->options->receivers, waiting > SHORT_READ_BYTES);
@@ -313,9 +314,9 @@ static bool waits_for_handshake(const struct connection *c)
     return c->tls && tls_socket_is_waiting(c->tls);
 }
 
-/* True if the next read goes straight into the input buffer. Only the rest of a long message is read that
- * way. Reserving READ_BYTES in the buffer for the rest of a short message would waste memory that no limit
- * counts. */
+/* True if the next read goes straight into the input buffer `c->in`. Only the rest of a long message is read
+ * that way. For the rest of a short message, reserving READ_BYTES in `c->in` would waste memory, and the
+ * limits on input do not count unused capacity. */
 static bool reads_in_place(const struct connection *c)
 {
     return !c->tls && c->phase == PHASE_OPEN && c->in.len >= READ_BYTES;

@@ -9,7 +9,8 @@
 
 /* Resumes parsing the buffered input, after more bytes have arrived or a pending request has finished. */
 void input_parse_buffered(struct connection *c);
-/* Subtracts a closing connection from the server's input totals and connection counts. */
+/* Removes a closing connection's share from the server's totals: `input`, `receivers` and `read_from` in
+ * struct serve_options. */
 void input_release(struct connection *c);
 /* Accounts for this connection's buffered input and unanswered requests. As with output, a connection may
  * buffer at most as much as remains free of the total, so the largest messages are refused first. A few small

@@ -167,9 +167,9 @@ static uint64_t connection_count(const struct serve_options *o)
     return atomic_load_explicit(&o->refs, memory_order_relaxed);
 }
 
-/* Of all buffered data, this check counts only the input of connections that have not been read from yet. If
- * the check counted all buffers, a few stalled clients would lock out all other clients. The host's internal
- * listeners keep accepting, so that an overloaded node can still be observed. */
+/* The only buffered data that this check counts is the input that waits in sockets that the server has never
+ * read. If the check counted all buffers, a few stalled clients would lock out all other clients. The result
+ * is always false for an `internal` listener, so that an overloaded node can still be observed. */
 bool serve_must_not_accept(const struct serve_options *o, struct headroom *node)
 {
     uint64_t count = connection_count(o);

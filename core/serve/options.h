@@ -91,11 +91,11 @@ void serve_options_unref(struct serve_options *o); /* accepts NULL */
 /* True while the server must not accept connections, because new connections could exhaust the node's
  * memory. */
 bool serve_must_not_accept(const struct serve_options *o, struct headroom *node);
-/* True while the server's connections must not read ahead, because the connections or their buffers could
- * exhaust the node's memory. */
+/* True while the server's connections or their buffers could exhaust the node's memory. Each connection must
+ * then avoid reading ahead of the request that it is handling. */
 bool serve_must_save_memory(const struct serve_options *o, struct headroom *node);
-/* True if the node cannot spare `bytes` for the input or output of one connection. A true result is counted
- * as a refusal. */
+/* True if the node cannot spare `bytes` for the input or output of one connection. A true result is recorded
+ * with headroom_count_refusal. */
 bool serve_lacks_memory(const struct serve_options *o, struct headroom *node, uint64_t bytes);
 
 #endif

@@ -20,8 +20,8 @@ static bool remove_prefix(struct str *text, struct str prefix)
     return true;
 }
 
-/* Returns the name in "name" or "name:port", without a final dot. Returns "localhost" for 127.0.0.1 and
- * [::1]. */
+/* Returns the host name in `authority`, which has the form "name" or "name:port". A final dot is removed from
+ * the name. Returns "localhost" for 127.0.0.1 and [::1]. */
 static struct str host_name(struct str authority)
 {
     size_t digits_at = authority.len;

@@ -16,10 +16,10 @@ struct origin_headers {
     struct str forwarded;      /* Forwarded (RFC 7239), whose `host` is used like X-Forwarded-Host */
 };
 
-/* True if the origin is "null", or if it is an http or https origin whose host name appears in none of the
- * other headers. The comparison ignores ports, case and a final dot, and treats localhost, 127.0.0.1 and
- * [::1] as the same name. An origin with any other scheme belongs to an installed app, and is not foreign.
- * The result is also false if there is no origin. */
+/* True if `origin` is "null", or if it is an http or https origin whose host name appears in none of `host`,
+ * `forwarded_host` and `forwarded`. The comparison ignores ports, case and a final dot, and treats localhost,
+ * 127.0.0.1 and [::1] as the same name. An origin with any other scheme belongs to an installed app, and is
+ * not foreign. The result is also false if the request has no Origin header. */
 bool origin_is_foreign(const struct origin_headers *headers);
 
 #endif

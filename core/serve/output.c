@@ -12,8 +12,9 @@
 /* The maximum number of bytes that one turn sends from a file. The limit bounds the time that the worker may
  * wait for the disk. */
 static constexpr size_t FILE_TURN_BYTES = 1u << 20;
-/* The sizes of the pieces in which a file is read into the send queue. On a socket without TLS, sendfile
- * sends most of the file, and a small piece is written only to find out when the socket has room again. */
+/* The sizes of the pieces in which a file is read into the send queue, without TLS and with TLS. Without TLS,
+ * sendfile sends most of the file. A piece can then be small, because it is written only so that the end of
+ * the write signals that the socket has room again. */
 static constexpr size_t PLAIN_PIECE_BYTES = 4096;
 static constexpr size_t TLS_PIECE_BYTES = 262144;
 
@@ -67,7 +68,8 @@ static void set_socket_option(struct connection *c, int name, const void *value,
  * exceeded_total counts it. */
 static void limit_socket(struct connection *c, size_t len)
 {
-    /* Measure the node's memory again, because a worker otherwise measures it only when its heap grows. */
+    /* Before a large write, measure the node's memory. The last reading may be old, because a worker normally
+     * measures the node's memory only when the worker's heap grows. */
     if (len >= READ_BYTES && headroom_of(c)->is_open)
         (void)headroom_read(headroom_of(c));
 
@@ -75,8 +77,8 @@ static void limit_socket(struct connection *c, size_t len)
         c->has_small_socket = true;
         set_socket_option(c, SO_SNDBUF, &(int){SMALL_SOCKET_BYTES}, sizeof(int));
     } else if (c->has_small_socket && !headroom_was_short(headroom_of(c))) {
-        /* Clearing SO_BUF_LOCK lets the kernel adapt the buffer's size again. Before Linux 5.14, the buffer
-         * stays small. */
+        /* Clearing SO_BUF_LOCK lets the kernel adapt the send buffer's size again. Linux before 5.14 lacks
+         * this option, so the buffer stays small there. */
         c->has_small_socket = false;
         set_socket_option(c, SO_BUF_LOCK, &(int){0}, sizeof(int));
     }
@@ -126,9 +128,9 @@ static size_t file_bytes(const struct sendq_file *file, size_t most)
     return file->end - file->at < most ? (size_t)(file->end - file->at) : most;
 }
 
-/* Leaves the core's section (sched/section.h) before a file is read. A disk may hang, and the watchdog can
- * replace the worker only outside the section. If the worker is replaced, the thread never returns from
- * section_enter. */
+/* Call before reading a file. Leaves the core's section (sched/section.h), because the read may hang on the
+ * disk, and the watchdog can replace a worker only while its thread is outside the section. Pass the result
+ * to section_enter after the read. If the worker has been replaced by then, section_enter never returns. */
 static struct section *leave_section(const struct connection *c)
 {
     struct section *section = &worker_of_thread(thread_of(c))->section;
@@ -159,9 +161,9 @@ static void send_file_now(struct connection *c, const struct sendq_file *file)
         note_sent(c);
 }
 
-/* Reads the next piece of the file into the queue. The piece is written like any other output, so the
- * timeout, the limits and TLS apply. When that write ends, the next part of the file is sent. If the file has
- * shrunk, the connection is closed, and the client sees an incomplete response. */
+/* Reads the next piece of the file into the send queue. The piece is written like any other output, so the
+ * write timeout, the limits on unsent output and TLS apply. When that write ends, the next part of the file
+ * is sent. If the file has shrunk, the connection is closed, and the client sees an incomplete response. */
 static void read_piece(struct connection *c, const struct sendq_file *file)
 {
     struct buf piece = {};
@@ -255,7 +257,8 @@ static void send_waiting(struct connection *c, bool has_grown)
     const char *why = has_grown && c->phase != PHASE_CUT ? exceeded_total(c) : NULL;
     if (why) {
         connection_log_limit(c, TOPIC_UNSENT_TOTAL, why);
-        /* Close with a TCP reset, which also frees the output in the kernel's buffer. */
+        /* If limit_socket has shrunk the socket's buffer, memory is scarce. The connection is then closed
+         * with a TCP reset, which also frees the output in the kernel's buffer. */
         if (c->has_small_socket)
             set_socket_option(c, SO_LINGER, &(struct linger){.l_onoff = 1}, sizeof(struct linger));
         enter_phase(c, PHASE_CUT);
@@ -382,9 +385,10 @@ void output_check(struct connection *c, int err)
         output_send(c);
     if (has_too_much_output(c)) {
         connection_log_limit(c, TOPIC_UNSENT, "the connection's unsent output exceeds max_unsent_bytes");
-        /* While a file is being sent, later pipelined responses accumulate, even if the client reads quickly.
-         * If the queue contains a file, the queued responses are therefore sent before the connection closes.
-         * A client that repeats its unanswered requests then makes progress. */
+        /* While a file is being sent, the responses to later pipelined requests accumulate, and can exceed
+         * the limit even if the client reads quickly. So if the queue contains a file, the connection sends
+         * the queued responses before it closes. A client that repeats its unanswered requests then makes
+         * progress. */
         enter_phase(c, c->sendq.file ? PHASE_CLOSING : PHASE_CUT);
     }
 

@@ -14,8 +14,9 @@ void output_send(struct connection *c);
 /* Writes `out`, and then the tail of a reply. Queues what the socket does not accept at once, for the next
  * output_send. May take the reply. */
 void output_add_tail(struct connection *c, struct msg **take, const struct written *written);
-/* Queues output for the next output_send: first the buffer `out`, and then `len` bytes of the file that is
- * attached to the call `ref`. Closes the connection if no file is attached to that call. */
+/* Queues output for the next output_send: first the buffer `out`, and then `len` bytes of the file that
+ * connection_attach_file has attached for the reply to the call `ref`. Closes the connection if no file is
+ * attached for that call. */
 void output_add_file(struct connection *c, uint64_t ref, uint64_t len);
 /* Closes the attached file, if there is one. */
 void output_close_attached(struct connection *c);

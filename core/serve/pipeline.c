@@ -24,7 +24,8 @@ static struct msg *new_call(struct thread *t, struct buf *block)
 {
     size_t len = block->len - VALUE_OFFSET;
     if (len >= TAKEN_BYTES) {
-        /* Shrink the buffer, because the limits do not count unused capacity. */
+        /* Shrink the buffer to fit, because the message takes over the buffer's memory, and the limits on the
+         * size of messages do not count unused capacity. */
         uint8_t *fitted = mem_realloc(block->data, block->len);
         block->data = fitted ? fitted : block->data;
         return msg_new_within(MSG_CALL, block, block->data + VALUE_OFFSET, len);

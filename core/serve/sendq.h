@@ -10,9 +10,9 @@
  * two such pushes becomes one private part. A long string at the end of a reply, the *tail*, becomes a chunk
  * too, and stays in its message.
  *
- * One part may be a range of a file, which takes no memory. The parts after that range are *blocked*: they
- * count as waiting, but are not offered to the socket (sendq_list_waiting, sendq_pin) until the file has been
- * sent.
+ * One part may be a range of a file. The bytes of that range take no memory. The parts after that range are
+ * *blocked*: they count as waiting, but are not offered to the socket (sendq_list_waiting, sendq_pin) until
+ * the file has been sent.
  *
  * A part is at first waiting. It is then either consumed by a write that succeeds at once, or pinned for an
  * asynchronous write. A pinned part is neither moved nor freed until sendq_release_pinned. */
@@ -88,7 +88,7 @@ int sendq_add_piece(struct sendq *q, struct buf *take);
 size_t sendq_list_waiting(const struct sendq *q, struct iovec *out);
 /* Removes the first `len` waiting bytes, which must not be blocked. */
 void sendq_consume(struct sendq *q, size_t len);
-/* Removes all waiting parts, and closes the file. */
+/* Removes all waiting parts, and closes the queued file if there is one. */
 void sendq_drop_waiting(struct sendq *q);
 /* Pins the waiting parts that are not blocked. */
 void sendq_pin(struct sendq *q);

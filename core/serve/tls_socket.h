@@ -72,8 +72,8 @@ void tls_socket_close(struct tls_socket *s);
 /* Begins an asynchronous write. Copies the array `buffers`, but not the bytes that the array's elements point
  * to. The array may be empty if tls_socket_flush has left some output unsent. Returns 0 or a libuv error.
  *
- * `on_sent` is called each time that the socket has accepted one TLS record. Unless `on_sent` receives an
- * error, it must call tls_socket_continue. */
+ * `on_sent` is called each time that the socket has accepted one TLS record. `on_sent` must then call
+ * tls_socket_continue, unless the status passed to `on_sent` is an error. */
 int tls_socket_write(struct tls_socket *s, uv_write_t *request, const uv_buf_t *buffers, size_t count,
                      uv_write_cb on_sent);
 /* Returns 1 if `on_sent` will be called again, 0 if everything is written, or an error of libuv. */

@@ -22,7 +22,8 @@ struct place_ports {
     bool (*node_record)(void *ctx, struct build *b, const char *id);
     /* Increments the count of processes placed on the node. */
     void (*count_placed)(void *ctx, uint32_t node);
-    /* Changes the load that selectors see for the node, until the node reports its load again. */
+    /* Adds `change` to the load that selectors see for the node. The adjustment lasts until the node reports
+     * its load again. */
     void (*count_weight)(void *ctx, uint32_t node, int64_t change);
     /* Returns the first component of a root supervisor's epoch, or 0 when out of memory. */
     uint64_t (*root_epoch)(void *ctx, const char *path, size_t len);

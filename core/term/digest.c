@@ -13,8 +13,8 @@ static uint64_t combine(uint64_t first, uint64_t second)
     return hash_mix(hash_mix(first + 1) ^ second);
 }
 
-/* True if `hosts` lists the host of `text`, which must be a valid pid or ref. Each host's id appears in
- * `hosts` as it does in a pid, in the form "/ID.". */
+/* True if `hosts` lists the host of `text`. `text` must be a valid pid or ref. Each host's id appears in
+ * `hosts` in the same form as in a pid: "/ID.". */
 static bool has_host(const char *hosts, const char *text, size_t len)
 {
     const char *slash = memchr(text, '/', len);

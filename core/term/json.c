@@ -86,8 +86,9 @@ static char *prepare_string(char *at)
     }
 }
 
-/* Returns false if the text is short, has no escape, and has too few brackets to exceed a limit. For a long
- * text, returns true without counting the brackets, because a long text probably has many brackets. */
+/* Returns false if `prepare` can be skipped, because the text is short, contains no escape, and has too few
+ * opening brackets to exceed `max_depth`. For a long text, returns true without counting the brackets,
+ * because a long text probably has many brackets. */
 static bool needs_preparing(const struct reader *r, const char *text, size_t len)
 {
     if (len > SHORT_TEXT || memchr(text, '\\', len))
@@ -338,8 +339,9 @@ static inline const char *copy_valid(struct buf *out, const char *s, const char 
     return s;
 }
 
-/* Writes the rest of a string, and leaves room for the closing quote. A long string is validated as UTF-8 in
- * one pass, which is much faster than checking each character. */
+/* Writes the remaining bytes of a string, from `s` to `end`, with JSON escapes. Leaves room in `out` for the
+ * closing quote. A long string is validated as UTF-8 in one pass, which is much faster than checking each
+ * character. */
 static __attribute__((noinline)) int write_rest(struct buf *out, const char *s, const char *end)
 {
     size_t len = (size_t)(end - s);
@@ -516,8 +518,8 @@ static int write_checked_key(struct buf *out, struct read *r, struct keys *keys,
     if (err || is_string(&key))
         return err ? err : json_write_string(out, key.as.str.bytes, key.as.str.len);
 
-    /* String keys cannot clash with each other, so the search for a clash runs only at the first key of
-     * another type. Most maps have no such key. */
+    /* Two keys clash if they have the same text in JSON, as 1 and "1" do. Two strings cannot clash, so
+     * find_clash runs only when the first key that is not a string is reached. Most maps have no such key. */
     err = keys->may_clash ? find_clash(keys->entries, keys->count, clash->key) : OK;
     keys->may_clash = false;
     if (err == ERR_EXIST && clash->uses_brackets) {

@@ -216,8 +216,8 @@ static inline const uint8_t *parse(const uint8_t *p, const uint8_t *end, struct 
         v->as.integer = (int8_t)tag;
         return p;
     }
-    /* Ids and counters are common, so the tags of 32-bit and 16-bit unsigned integers are handled without
-     * calling `tagged`. */
+    /* Ids and counters are common, so the tags of 32-bit and 16-bit unsigned integers are handled here, which
+     * saves a call of the function `tagged`. */
     if (tag == 0xce)
         return unsigned_int(p, end, v, 4);
     if (tag == 0xcd)

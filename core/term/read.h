@@ -45,16 +45,17 @@ static inline bool read_is_empty_list(const uint8_t *at, const struct value *v)
     return v->type == TERM_ARRAY && v->as.count == 0 && *at != 0x90;
 }
 
-/* Reads the next value if it is an unsigned integer of 8, 16 or 32 bits, which is the usual form of a counter
- * or an id. This function is a fast path for loops. For any other value, it returns false and consumes
- * nothing, and the caller must then use a general function. */
+/* Reads the next value if it is encoded as a MessagePack uint 8, uint 16 or uint 32, which is the usual form
+ * of a counter or an id. This function is a fast path for loops. For any other encoding, including the
+ * one-byte form of 0 to 127, it returns false and consumes nothing. The caller must then use a general
+ * function such as read_next. */
 static inline bool read_usual_uint(struct read *r, uint32_t *out)
 {
     const uint8_t *p = r->at;
     size_t left = (size_t)(r->end - p);
 
-    /* Each branch advances by a constant size. Branch prediction then tells the processor where the next
-     * value of a list begins, before this value's tag has been loaded. */
+    /* Each branch advances the cursor by a constant size. By predicting the branch, the processor can
+     * therefore find where the next value of a list begins before it has loaded the current value's tag. */
     if (left >= 5 && *p == 0xce) {
         *out = (uint32_t)p[1] << 24 | (uint32_t)p[2] << 16 | (uint32_t)p[3] << 8 | p[4];
         r->at += 5;

@@ -151,11 +151,12 @@ static int write_list(struct buf *out, struct read *r, uint32_t count)
     return err ? err : put(out, "]");
 }
 
-/* Writes the next key in quotes. Returns ERR_FORMAT, and changes nothing, if the key is reserved or is not
- * text. */
+/* Writes the next key in quotes. Returns ERR_FORMAT, and changes nothing, if the key begins with the reserved
+ * character $, or is not a string that is_text accepts. */
 static int write_key(struct buf *out, struct read *r)
 {
-    /* A short string has a tag of one byte, so at[1] is the string's first character. */
+    /* json_plain_copy_short accepts only strings with a header of one byte, so at[1] is the first character
+     * of any key that it accepts. */
     bool may_be_reserved = r->end - r->at > 1 && r->at[1] == '$';
     if (!may_be_reserved && json_plain_copy_short(out, r))
         return OK;

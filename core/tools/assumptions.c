@@ -104,8 +104,8 @@ static int live_bytes(lua_State *L)
     return G(L)->gc.state == GCSpause;
 }
 
-/* is_unmarked(object) -> marks the object, and returns true if the end of a survey (weighing_fini) removes
- * the mark */
+/* is_unmarked(object) -> sets the mark that a memory survey uses (LJ_GC_SFIXED) on the object, and returns
+ * true if weighing_fini, which ends a survey, removes that mark */
 static int is_unmarked(lua_State *L)
 {
     GCobj *o = gcV(L->base);

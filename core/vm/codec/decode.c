@@ -123,9 +123,9 @@ static inline bool skip_key(struct decoder *d, const struct shape *shape, uint32
     return skip_string(d, strV(&tab_nodes(shape->table)[shape->nodes[i]].key));
 }
 
-/* Caches the shape of the table `t` if all its keys are short strings. `t` was decoded from the `count`
- * entries at `r`. Values that are short strings are cached too, because a tag or a status is often the same
- * in the next map. */
+/* Caches the *shape* of the table `t`, which is its list of keys, if all the keys are short strings. `t` was
+ * decoded from the `count` entries at `r`. Values that are short strings are cached too, because a field such
+ * as a tag or a status often has the same value in the next map. */
 static void learn_shape(struct decoder *d, struct read r, GCtab *t, uint32_t count, uint32_t place)
 {
     struct shape shape = {.count = (uint8_t)count};
@@ -468,8 +468,9 @@ bool decode_fixed(lua_State *L, struct vm *vm, const uint8_t *data, size_t len)
     return true;
 }
 
-/* Ends the memory claim (hooks/budget.h) as soon as the value is decoded. Otherwise other workers would count
- * the value's memory twice, as claimed and as used, for the rest of the turn. A turn may last a long time. */
+/* Ends the claim that reserved memory for decoding a value (budget_claim in hooks/budget.h). The claim must
+ * end as soon as the value is decoded. Otherwise other workers would count the value's memory twice, as
+ * claimed and as used, for the rest of the turn. A turn may last a long time. */
 static inline void end_claim(struct vm *vm)
 {
     if (vm->memory.claimed)

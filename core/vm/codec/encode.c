@@ -404,9 +404,9 @@ static void map(struct encoder *e, uint32_t count, struct level *here)
         put(e->out->data + head, e->out->data[head], written, count > UINT16_MAX ? 4 : 2);
 }
 
-/* Writes the elements from index `i` on, as long as they are unsigned 32-bit integers. Returns the index of
- * the first element that was not written. The loop calls no function, so the output position stays in a
- * register. */
+/* Writes the elements from index `i` on, as long as they are unsigned 32-bit integers and the output buffer
+ * has room. Returns the index of the first element that was not written. The loop calls no function, so the
+ * output position stays in a register. */
 static inline uint32_t unsigned_run(struct encoder *e, const GCtab *t, uint32_t i, uint32_t count)
 {
     const TValue *array = tab_array(t);

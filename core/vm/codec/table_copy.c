@@ -106,8 +106,9 @@ GCtab *table_copy_within(lua_State *L, const GCtab *t, uint32_t bytes)
 
 bool table_copy(lua_State *L, int idx)
 {
-    /* The copy is limited to a size that memory_admit always accepts (budget_modest_bytes). A larger value is
-     * encoded instead, so that memory_admit can check it. */
+    /* The copy is limited to a size that memory_admit always accepts (budget_modest_bytes). For a larger
+     * table, this function returns false. The caller then encodes the table instead, so that memory_admit can
+     * check the table's size. */
     struct copying c = {L, COPY_BYTES, (int64_t)(vm_state(L)->memory.small / 2)};
     lj_gc_check(L);
 

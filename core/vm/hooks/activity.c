@@ -305,8 +305,9 @@ static void build_wait(struct build *b, const struct nodes *nodes, const struct 
     build_kbool(b, "calls_address", is_calling(co) && co->calls_address);
 }
 
-/* A pause is reported in separate fields rather than as a new value of `waits_for`, because a node that runs
- * an older version could not describe the new value. */
+/* Writes the fields that describe a sender's pause (process/pressure.h). A pause has fields of its own,
+ * rather than a new value of `waits_for`, because a node that runs an older version of dozor could not
+ * describe that new value. */
 static void build_pause(struct build *b, struct rt *rt, const struct co *co)
 {
     static const char *const kinds[] = {NULL, "local", "remote", "router"};

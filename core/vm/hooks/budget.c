@@ -21,8 +21,8 @@ void budget_plan_survey(struct memory *h, size_t surveyed)
     h->survey_bytes = larger(surveyed + growth, budget_below_limit(h, SHORT_PART));
 }
 
-/* The limit leaves a margin for the handler's own allocations, and for errors in the estimate of the decoded
- * size. */
+/* The result is below the soft limit by a margin. The margin covers what the message's handler allocates, and
+ * errors in the estimate of the message's decoded size. */
 size_t budget_message_limit(const struct memory *h)
 {
     return minus(h->soft, larger(budget_busy_bytes(h), h->scale / RESERVE_PART));
@@ -47,17 +47,17 @@ struct announced {
 };
 
 /* Sums up the bytes that the other workers have claimed, and the bytes that their turns expect to allocate
- * (budget_await_room). Each turn's expected bytes are capped at `most`. A lost worker is replaced in the
- * scheduler's list, so the lost worker's bytes are no longer included. */
+ * (budget_await_room). Each turn's expected bytes are capped at `most`. The sums omit any worker that the
+ * watchdog has abandoned, because a new worker replaces it in the scheduler's list. */
 static struct announced announced_by_others(const struct memory *h, size_t most)
 {
     struct sched *s = h->worker->sched;
     struct announcement *own = &h->worker->announcement;
     struct announced sum = {};
     uint64_t now_ns = env_now_ns(s->rt->env);
-    /* acquire: pairs with the release in add (sched.c). */
+    /* acquire: pairs with the release store in the function `add` of sched.c. */
     uint32_t count = atomic_load_explicit(&s->count, memory_order_acquire);
-    /* relaxed: this worker stored the value itself. */
+    /* relaxed: this worker stored its own ticket. */
     uint64_t ticket = atomic_load_explicit(&own->ticket, memory_order_relaxed);
 
     for (uint32_t i = THREAD_WORKER; i < count; i++) {
@@ -94,9 +94,9 @@ void budget_release_claim(struct memory *h)
 
 static bool has_room(const struct memory *h, size_t bytes)
 {
-    /* The estimate of each earlier turn is capped at `bytes`, this turn's own estimate. Otherwise one much
-     * larger estimate would delay this turn, even if the node had room for every waiting turn to allocate
-     * `bytes`. */
+    /* `bytes` is what this turn expects to allocate. A turn with an earlier ticket (see budget_await_room) is
+     * counted as expecting at most `bytes` too. Otherwise one turn that expects much more would delay this
+     * turn, even if the node had room for every waiting turn to allocate `bytes`. */
     struct announced others = announced_by_others(h, bytes);
     if (others.expected == 0) /* waiting would free nothing */
         return true;
@@ -129,7 +129,8 @@ void budget_await_room(struct memory *h, size_t growth)
     uint64_t ticket = atomic_fetch_add_explicit(&w->sched->last_ticket, 1, memory_order_seq_cst) + 1;
     atomic_store_explicit(&w->announcement.ticket, ticket, memory_order_seq_cst);
 
-    /* relaxed: the flag publishes no other data. */
+    /* While the flag `collects` is set, the waiting time does not count towards the turn's duration.
+     * relaxed: the flag publishes no other data. */
     bool was_collecting = atomic_exchange_explicit(&w->watched.collects, true, memory_order_relaxed);
     while (!has_room(h, growth * LARGE_COPIES)) {
         uv_sleep(POLL_MS);
@@ -143,7 +144,7 @@ bool budget_is_needed_back(const struct memory *h)
     if (!h->has_large_block)
         return false;
 
-    /* relaxed: this worker stored the value itself. */
+    /* relaxed: this worker stored `expected_bytes` itself. */
     bool is_worth_a_cycle =
         atomic_load_explicit(&h->worker->announcement.expected_bytes, memory_order_relaxed) > h->used / 2;
     return is_worth_a_cycle && h->node_bytes + h->used > h->scale - h->scale / CROWDED_PART;
@@ -159,10 +160,11 @@ void budget_end_turn(struct memory *h)
 
 /* --- following the node --- */
 
-/* Returns the soft limit for a new reading of the node's memory usage. Memory that this Lua state has freed
- * may stay resident, and can then be reused without raising that usage. If less than 1/CROWDED_PART of
- * `scale` is free, the limit therefore falls by no more than the usage has grown since the last reading.
- * While the usage is growing into the node's reserve, however, the limit depends on the new reading alone. */
+/* Returns the soft limit for `node_bytes`, a new reading of the node's memory usage. Normally the limit
+ * depends on that reading alone. The exception is a node on which less than 1/CROWDED_PART of `scale` is
+ * free. There the limit falls by no more than the usage has grown since the last reading. The reason is that
+ * memory which this Lua state has freed may stay resident, and the state can reuse that memory without
+ * raising the usage. The exception does not apply while the usage is growing into the node's reserve. */
 static size_t soft_limit(const struct memory *h, size_t node_bytes)
 {
     size_t growth = minus(node_bytes, h->node_bytes);
@@ -192,8 +194,9 @@ void budget_update(struct memory *h)
     h->node_bytes = node.used;
     budget_plan_survey(h, smaller(h->surveyed, h->used));
 
-    /* While the heap is above the soft limit, each growth by `step` bytes causes a collection. In that case,
-     * `step` must not shrink as the free memory shrinks. */
+    /* While the heap is above the soft limit, each growth by `step` bytes causes a collection. `step` then
+     * depends on the heap's size instead of the free memory, so that collections do not become more frequent
+     * as the free memory shrinks. */
     size_t step = h->used > h->soft ? h->used / STEP_PART : free_bytes / s->options.workers / 2;
     h->step = larger(smaller(step, share / STEP_PART), STEP_LEAST_BYTES);
 }
@@ -224,7 +227,7 @@ void budget_wake_others(const struct memory *h)
         return;
 
     struct sched *s = h->worker->sched;
-    /* acquire: pairs with the release in add (sched.c). */
+    /* acquire: pairs with the release store in the function `add` of sched.c. */
     uint32_t count = atomic_load_explicit(&s->count, memory_order_acquire);
     for (uint32_t i = THREAD_WORKER; i < count; i++)
         worker_wake(sched_worker(s, i));

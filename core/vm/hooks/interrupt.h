@@ -62,9 +62,10 @@ int gate_pcall(struct vm *vm, lua_State *L, int nargs, int nresults, int handler
 /* True if the worker has been abandoned: its thread runs no more core code. */
 bool vm_is_lost(const struct vm *vm);
 
-/* Call these functions before and after a process's C code. On a lost worker's thread, interrupt_c_end does
- * not return. The process may have exited by then, but the process's memory remains valid. `name` is the
- * label under which the C code appears in a profile. */
+/* Call interrupt_c_begin before running the C code of the process `p`, and interrupt_c_end afterwards. If the
+ * worker has been abandoned in the meantime (vm_is_lost), interrupt_c_end does not return. The process may
+ * exit while its C code is still running, but the process's memory remains valid. `name` is the label under
+ * which the C code appears in a profile. */
 void interrupt_c_begin(struct vm *vm, const struct proc *p);
 void interrupt_c_end(struct vm *vm, const char *name);
 /* Returns the process whose C code the thread is running, or NULL. */

@@ -52,8 +52,9 @@ lua_State *vm_main(struct vm *vm)
 
 /* --- memory --- */
 
-/* Collects garbage in an idle Lua state, and frees the empty pages that only a busy state needs. A cycle that
- * has begun runs to its end even after the heap has shrunk again, because the finalisers run last. */
+/* Collects garbage in an idle Lua state, and frees the empty pages that only a busy state needs. Once a
+ * collection cycle has begun, later calls finish it even if the heap has already shrunk, because finalisers
+ * run only at the end of a cycle. */
 static uint64_t collect_when_idle(struct vm *vm, uint64_t idle_since_ns)
 {
     bool has_grown =
@@ -122,8 +123,8 @@ uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
 {
     budget_release_claim(&vm->memory);
     uint64_t due_ns = measure_live_heap(vm);
-    /* While a collection is in progress, other workers keep waiting for the last turn's large blocks
-     * (budget_await_room), because those blocks are about to be freed. */
+    /* While a collection is in progress, other workers keep waiting in budget_await_room for the memory of
+     * the large blocks that this worker's last turn allocated, because those blocks are about to be freed. */
     if (vm->memory.cycles_left == 0)
         budget_end_turn(&vm->memory);
     return due_ns != TIME_FOREVER ? due_ns : collect_when_idle(vm, idle_since_ns);
@@ -455,8 +456,9 @@ static void limit_memory(struct vm *vm)
 
     /* The allocator (state/pack.h) keeps some huge blocks after they are freed. Those blocks count towards
      * the node's memory, although they are not part of any Lua heap. pack_set_limit caps those blocks at a
-     * quarter of its argument. If the memory limit follows the node's memory (hooks/budget.h), the blocks may
-     * therefore take at most a sixteenth of the worker's share. */
+     * quarter of its argument. If the memory limit follows the node's memory (hooks/budget.h), the argument
+     * is a quarter of the worker's share of that memory, so the blocks take at most a sixteenth of the
+     * share. */
     pack_set_limit(&vm->pack, h->worker ? h->share / 4 : h->soft);
 }
 

@@ -3,8 +3,9 @@
  * Threads: the owning worker only.
  * Fails:   the allocator returns NULL only when the system is out of memory. It never returns NULL because of
  *          a limit, since a failed allocation may crash compiled code.
- * Above the soft limit, the next interpreted instruction triggers a garbage collection, and then
- * memory_relieve makes room. The soft limit is worker_memory_mb, or follows the node's memory (budget.h).
+ * If the heap exceeds its *soft limit*, the next interpreted instruction triggers a garbage collection, and
+ * then memory_relieve makes room. The soft limit is worker_memory_mb if that option is set. Otherwise the
+ * limit is computed from the node's free memory (budget.h).
  *
  * With worker_memory_mb, the worker is abandoned (sched/watchdog_driver.h) in two cases:
  * - The heap would exceed the hard limit even after ending every process that can be ended.
@@ -50,7 +51,8 @@ bool memory_refuses_client(lua_State *L, struct vm *vm, const struct msg *m);
 #define MEMORY_CHECKED_LEN 1024u /* a shorter term is always decoded */
 #define MEMORY_REFUSAL     "the decoded value would not fit into worker_memory_mb or the free memory"
 
-/* Like budget_end_turn, but first collects the turn's large blocks if other workers may need the memory. */
+/* Like budget_end_turn, but first collects garbage if the last turn has allocated large blocks whose memory
+ * other workers may need (budget_is_needed_back). */
 __attribute__((cold)) void memory_end_turn(lua_State *L, struct vm *vm);
 /* The rest of memory_admit. Not inlined, so that short messages do not pay for its stack frame. */
 __attribute__((cold, noinline)) int memory_admit_large(lua_State *L, struct vm *vm, const uint8_t *data,
@@ -75,15 +77,16 @@ static inline int memory_admit_message(lua_State *L, struct vm *vm, const struct
     return memory_admit_large(L, vm, m->data, m->len);
 }
 
-/* Updates thread.lua_live_bytes and the limits. Call this function at the end of a collection cycle. `before`
- * is the size of the heap before that cycle. */
+/* Updates thread.lua_live_bytes and the memory limits. Call this function at the end of a collection cycle.
+ * `before` is the size of the heap before that cycle. */
 void memory_note_collection(struct vm *vm, size_t before);
 
-/* Chooses one of the behaviours whose processes together keep more than memory.small. A behaviour that serves
- * connections is preferred, and otherwise the behaviour that keeps the most memory is chosen. All plain
- * processes count as one behaviour. Sorts `all` by behaviour and then by descending size. Returns the chosen
- * behaviour's first entry, or NULL if no behaviour qualifies. Sets `total` to the bytes that the chosen
- * behaviour's processes keep. */
+/* Chooses the behaviour whose processes are to be ended to free memory. A behaviour qualifies if its
+ * processes together keep more than `h->small` bytes. A behaviour that serves connections is preferred, and
+ * otherwise the behaviour that keeps the most memory is chosen. All processes without a behaviour count as
+ * one behaviour. Sorts `all` by behaviour and then by descending size. Returns the chosen behaviour's first
+ * entry in `all`, or NULL if no behaviour qualifies. Sets `total` to the bytes that the chosen behaviour's
+ * processes keep. */
 const struct memory_user *memory_choose_group(const struct memory *h, struct memory_user *all, size_t count,
                                               size_t *total);
 

@@ -132,8 +132,8 @@ static void print_message(const struct co *co, char *out, size_t cap)
         term_print_redacted(m->data, m->len, out, cap);
 }
 
-/* Writes the fields that all samples have, and then the key of the stack field. The caller must write the
- * stack's value, followed by the field `message`. */
+/* Writes the fields that all samples have, and then the key `stack`. The caller must write the value for that
+ * key, and then call finish_sample to add the field `message`. */
 static void begin_sample(struct build *b, const struct vm *vm, const struct proc *p, const char *child,
                          const char *behavior, unsigned periods)
 {
@@ -276,8 +276,8 @@ void profile_on_signal(const struct carrier *c, struct vm *vm, unsigned periods)
 
 /* --- for Lua --- */
 
-/* profile() -> the length of a period in ms, and the number of threads that cannot be sampled. The calling
- * process gets the samples until it exits. */
+/* profile() -> the length of a sampling period in ms, and the number of threads that cannot be sampled. The
+ * calling process gets the samples until it exits. */
 static int profile(lua_State *L)
 {
     struct vm_shared *shared = vm_shared_of(L);
@@ -287,8 +287,9 @@ static int profile(lua_State *L)
     /* seq_cst: pairs with receiver_of. */
     atomic_store_explicit(&shared->profiler.receiver, table_key(vm_self(L)->pid), memory_order_seq_cst);
 
-    /* seq_cst: these loads pair with carrier_new and carrier_begin. A thread that this loop misses sees the
-     * new receiver, and starts its own timer. */
+    /* seq_cst: the loads below pair with the stores in carrier_new and carrier_begin. If the loop misses a
+     * thread that is just starting, that thread sees the new receiver in profile_open, and starts its own
+     * timer. */
     const struct carrier *c = atomic_load_explicit(&shared->sched->carriers, memory_order_seq_cst);
     for (; c; c = c->next)
         missed += atomic_load_explicit(&c->is_alive, memory_order_seq_cst) && !set_timer(c, PERIOD_NS);

@@ -9,7 +9,8 @@
 #include "vm/state/lib.h"
 
 /* Compiles a second copy of a function for processors with AVX2. The macro is empty under TSan, because the
- * dynamic loader runs the code that chooses a copy before TSan is initialised. */
+ * dynamic loader would run the code that chooses between the copies, and TSan is not yet initialised at that
+ * point. */
 #if defined(__x86_64__) && !__has_feature(thread_sanitizer)
 #define ALSO_FOR_AVX2 [[gnu::target_clones("avx2", "default")]]
 #else

@@ -48,8 +48,8 @@ static int spawn_hidden(lua_State *L)
     return start_on_this_worker(L, spawn_hold(&s), 1);
 }
 
-/* launch_hidden(fn) -> pid. Like spawn_hidden for a function, but does not wait for the start, and therefore
- * does not report a start that fails. */
+/* launch_hidden(fn) -> pid. Like spawn_hidden, but accepts only a function, and does not wait for the process
+ * to start. A failed start is therefore not reported. */
 static int launch_hidden(lua_State *L)
 {
     uint8_t term[VM_FUNCTION_TERM];

@@ -97,8 +97,8 @@ static int http_respond(lua_State *L)
     return 2;
 }
 
-/* Opens the regular file at `path`. `name` points into `path`, and no path component from `name` on may be a
- * symbolic link. Returns the descriptor, or -1 if the file cannot be opened under these conditions.
+/* Opens the regular file at `path`. `name` points to a suffix of `path`, and no component of that suffix may
+ * be a symbolic link. Returns the descriptor, or -1 if the file cannot be opened under these conditions.
  * Overwrites the slashes in `name`.
  *
  * openat2 could open the file under these conditions in one call, but an older seccomp filter may kill the

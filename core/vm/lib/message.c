@@ -228,7 +228,7 @@ static int after_addressed(lua_State *L, struct vm *vm, struct pid receiver)
         return pressure_after_send(L, vm, slot);
 
     /* The local receiver has exited, so the message has been returned to the router. The sender yields,
-     * because the router must run to close the route. */
+     * because the router must run to close its route from the address to the exited process. */
     if (nodes_is_self(&vm->shared->rt->nodes, receiver.node) && vm->running)
         return wait_hand_over(L, vm);
 

@@ -51,8 +51,9 @@ static int metric_series(lua_State *L)
     return s != NULL;
 }
 
-/* metric_update(metric, key, change, number, may_end). Only runtime/metrics.lua calls this hot function, so the
- * arguments are not checked. */
+/* metric_update(metric, key, change, number, may_end) applies `change` (an enum metric_change) to the series
+ * `key`. If `may_end` is true, the series may be removed when the calling child's process ends. The arguments
+ * are not checked, because this function is hot and only runtime/metrics.lua calls it. */
 static int metric_update(lua_State *L)
 {
     const struct vm *vm = vm_state(L);
@@ -92,8 +93,8 @@ static void build_series(void *b, const struct metric *m, const struct series *s
         build_number(b, metrics_get(s, cell));
 }
 
-/* The series are encoded under the lock that guards all metrics, and converted to Lua values afterwards. Lua
- * may raise an error, so it must not run under the lock. */
+/* The series are encoded under the lock that guards all metrics, and converted to Lua values afterwards. The
+ * conversion may raise a Lua error, so it must not run under the lock. */
 static void push_series(lua_State *L, struct metric *m)
 {
     struct build b;

@@ -13,8 +13,8 @@ struct record_json {
     size_t size; /* see state_json_size */
 };
 
-/* Replaces the contents of `out` with the JSON of the value at `idx`: first the header, and then the state.
- * Raises an error on failure. */
+/* Replaces the contents of `out` with two JSON texts for the record's value at `idx`: first the value's
+ * header, and then its state (record.c defines both parts). Raises an error on failure. */
 struct record_json record_write_json(lua_State *L, int idx, struct buf *out);
 
 /* Adds the functions to the table on top of the stack. */

@@ -67,8 +67,9 @@ static inline bool is_exact_integer(double n)
     return fabs(n) <= MAX_INTEGER && n == (double)(int64_t)n;
 }
 
-/* True if `n` + `excess` is less than the limit. For a 64-bit integer, `n` is the nearest double, and
- * `excess` is the integer minus `n`. For any other number, `excess` is 0. */
+/* True if the checked number, `n` + `excess`, is less than `limit`. If the checked number is a 64-bit
+ * integer, `n` is the nearest double, and `excess` is the integer minus `n`. For any other number, `excess`
+ * is 0. */
 static inline bool is_below(double n, int excess, double limit)
 {
     return n < limit || (n == limit && excess < 0);
@@ -98,8 +99,8 @@ static inline const char *number_fault(const struct check *c, const struct rule 
     return is_below(n, excess, r->below) ? NULL : "exclusiveMaximum";
 }
 
-/* Checks a 64-bit integer. The rounding error is computed in a long double, which represents every double and
- * every 64-bit integer exactly. */
+/* Checks a 64-bit integer. The error of rounding the integer to a double (`excess` above) is computed in a
+ * long double, which represents every double and every 64-bit integer exactly. */
 static const char *boxed_fault(const struct check *c, const struct rule *r, struct boxed boxed)
 {
     long double n = boxed.is_signed ? (long double)(int64_t)boxed.bits : boxed.bits;
@@ -194,7 +195,8 @@ static const char *table_fault(struct check *c, const struct rule *r, const GCta
     return kind == ARRAY ? array_fault(c, r, t, count) : object_fault(c, r, t);
 }
 
-/* This function is inlined into the loops over a table, so that only a nested table needs a function call. */
+/* This function is inlined into the loops over a table's entries, so that checking an entry needs a function
+ * call only if the entry is itself a table. */
 static inline const char *value_fault(struct check *c, tvalue rule, tvalue v)
 {
     if (tvalue_type(rule) != T_TABLE)

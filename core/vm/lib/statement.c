@@ -78,7 +78,8 @@ static void bind_other(lua_State *L, const struct sqlite *lib, void *statement, 
     luaL_error(L, "a %s cannot be a parameter of a statement", luaL_typename(L, idx));
 }
 
-/* Binds the arguments from `first` on. The stack keeps the strings alive. */
+/* Binds the Lua arguments, starting at the stack index `first`, to the statement's parameters. SQLite does
+ * not copy the strings, because the Lua stack keeps them alive. */
 static void bind_arguments(lua_State *L, const struct sqlite *lib, void *statement, int first)
 {
     for (int i = first, last = lua_gettop(L); i <= last; i++) {
@@ -112,8 +113,8 @@ static int change(lua_State *L)
 }
 
 /* change_value(statement, value, ...) -> the same results as `change`. `value` is the value of a store record
- * (record.h). Unless `value` is nil or false, its header, state and size are bound to the statement's last
- * three parameters. */
+ * (record.h). Unless `value` is nil or false, record_write_json converts it, and the resulting header, state
+ * and size are bound to the statement's last three parameters. */
 static int change_value(lua_State *L)
 {
     struct sqlite *lib = sqlite_of(L);
@@ -234,8 +235,8 @@ static int sqlite_statements(lua_State *L)
 
 void lib_statement_open(lua_State *L)
 {
-    /* The userdata is created together with the Lua state, so that no process counts as the userdata's owner
-     * (process/release.h). */
+    /* Create the userdata now, while the Lua state is being created. If a process created the userdata later,
+     * that process would count as the owner of a resource (process/release.h). */
     struct sqlite *lib = lua_newuserdata(L, sizeof *lib);
     *lib = (struct sqlite){};
     lua_createtable(L, 0, 1);

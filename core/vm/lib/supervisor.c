@@ -118,7 +118,7 @@ static int register_selector(lua_State *L)
     return 1;
 }
 
-/* load() -> this node's load, and its capacity if it has one */
+/* load() -> this node's load (the sum of its children's weights), and the node's capacity if one is set */
 static int load(lua_State *L)
 {
     const struct table *table = &vm_rt(L)->table;
@@ -130,9 +130,9 @@ static int load(lua_State *L)
     return 2;
 }
 
-/* add_load(change [, weight]) adds `change` to this node's load, and returns nothing. If `weight` is positive
- * and the change does not fit, the load stays unchanged, and the function returns a packed error, which says
- * that the node has no room for a child of that weight. */
+/* add_load(change [, weight]) adds `change` to this node's load, and returns nothing. However, if `weight` is
+ * positive and the change does not fit into the node's capacity, the load stays unchanged. The function then
+ * returns an encoded error, which says that the node has no room for a child of that weight. */
 static int add_load(lua_State *L)
 {
     struct rt *rt = vm_rt(L);

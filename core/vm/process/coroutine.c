@@ -192,8 +192,8 @@ void co_recycle(struct vm *vm, struct co *co)
     add_to_pool(vm, co);
 }
 
-/* resumer() -> the running coroutine, or nothing if the C stack is too full. Upvalue 1 is the lowest
- * permitted stack address, and is used only if the scheduler has no threads. */
+/* resumer() -> the running coroutine, or nothing if the C stack is too full to resume another coroutine.
+ * Upvalue 1 is the lowest permitted stack address, and is used only if the scheduler has no threads. */
 static int resumer(lua_State *L)
 {
     const struct vm *vm = G(L)->allocd;

@@ -236,7 +236,7 @@ static int post(lua_State *L)
 }
 
 /* busy_length(pid) -> the number of messages in the mailbox, and whether the mailbox is nearly full. Returns
- * nothing if the mailbox is not busy, or if this node is stopping. */
+ * nothing if senders need not pause for that mailbox (cluster/busy.h), or if this node is stopping. */
 static int busy_length(lua_State *L)
 {
     struct busy busy = pressure_examine(vm_state(L), vm_check_pid(L, 1));

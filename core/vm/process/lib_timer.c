@@ -201,8 +201,8 @@ static void sweep(struct vm *vm, const struct send_timer *added)
 }
 
 /* Returns a new numeric timer handle. A number is cheaper than a ref, so timers have numeric handles unless
- * gets_ref returns true. Each Lua state counts from a different starting number, so a handle from another
- * worker matches no timer here. */
+ * gets_ref returns true. Each Lua state numbers its handles from a different starting point, so a handle from
+ * another worker matches no timer of this state. */
 static uint64_t next_handle(struct vm *vm)
 {
     if (!vm->last_timer)
@@ -210,8 +210,8 @@ static uint64_t next_handle(struct vm *vm)
     return ++vm->last_timer;
 }
 
-/* True if the process gets refs as timer handles. That is the case if the process's state may be saved, or
- * may be moved to a node that runs version 1.2. That version accepts only a ref as a handle. */
+/* True if the process gets refs as timer handles. That is the case if the process's state may be saved, or if
+ * that state may be moved to a node that runs dozor 1.2. Version 1.2 accepts only a ref as a handle. */
 static bool gets_ref(const struct proc *p)
 {
     return (p->flags & PROC_DURABLE) || (p->role & ROLE_GUARDED);
@@ -310,8 +310,8 @@ static struct send_timer *find_timer(lua_State *L, struct vm *vm)
     if (!vm_to_ref(L, 1, &ref))
         vm_raise_argument(L, "timer", "a timer returned by send_after or send_interval", 1);
 
-    /* A saved ref may come from another host or from an earlier run. Ref numbers begin at 1 in every run, so
-     * the ref's node must be checked too. */
+    /* A ref that was restored from a saved state may come from another host or from an earlier run. Ref
+     * numbers begin at 1 in every run, so the ref's node must be checked too. */
     return nodes_is_self(&vm->shared->rt->nodes, ref.owner.node) ? map_get(&vm->timers, ref.num) : nullptr;
 }
 

@@ -103,8 +103,9 @@ static bool waits_for_sender(const struct vm *vm, struct busy busy, const struct
     if (awaited != (own | AWAITED_IN_CALL))
         return false;
 
-    /* The process `waiting` has called the sender. That process's `awaited` stays set until it runs again,
-     * which may be long after the reply. The code therefore checks that the call is still unanswered. */
+    /* The process `waiting` has called the sender. The field `waiting->awaited` stays set until that process
+     * runs again, which may be long after the sender has replied. The code therefore checks that the call is
+     * still unanswered. */
     return is_called_by(&rt->nodes, sender, (struct pid){.node = table_node(waiting), .slot = waiting->index},
                         true);
 }
@@ -114,11 +115,12 @@ static struct busy examine_for(const struct vm *vm, const struct co *co, const s
 {
     struct busy busy = examine(vm, pause);
 
-    /* A process that is starting or stopping avoids pauses. A start that timed out would be repeated, and
-     * would send all its messages again. A stop that timed out would miss its last save. */
+    /* A process that is starting or stopping pauses only for a nearly full queue, because a pause could make
+     * the start or stop time out. After a start timed out, the process would be started again, and would send
+     * all its messages again. After a stop timed out, the process would miss the last save of its state. */
     bool is_in_a_hurry = co->phase == PHASE_INIT || pressure_has_deadline(co->proc);
-    /* A starting or stopping process never pauses for a vacant name. A supervisor may be waiting for this
-     * start or stop to finish before it starts the name's next owner. */
+    /* A starting or stopping process never pauses for a vacant name on this node. The supervisor that will
+     * start the name's next owner may first be waiting for this process to finish starting or stopping. */
     bool is_vacancy = pause->kind == PAUSE_LOCAL && pid_is_none(busy.receiver);
 
     if ((is_in_a_hurry && (!busy.is_nearly_full || is_vacancy)) || waits_for_sender(vm, busy, co))
@@ -137,8 +139,8 @@ static void wait_for_check(struct vm *vm, struct co *co, struct pid receiver, ui
 
     /* A pause counts as progress, so that other processes that send to the paused process do not consider
      * that process stuck. However, a pause does not count as progress if table_follow_waits finds no end to
-     * the chain of processes that wait for each other. The processes in an undetected cycle therefore count
-     * as stuck eventually, which breaks the cycle. */
+     * the chain of processes that wait for each other. Processes that pause for each other in a cycle that
+     * waits_for_sender has missed will therefore count as stuck eventually, and their pauses then end. */
     if (slot && table_follow_waits(table, slot, 0))
         table_count_progress(co->proc->slot);
 
@@ -220,9 +222,9 @@ static bool has_unread_messages(const struct vm *vm, struct pid pid)
     return slot && table_messages(slot) > 0;
 }
 
-/* Returns the time limit of a pause. There is no limit while the queue is nearly full, because each sender
- * that stopped pausing would add a message, and many senders would overflow the queue. An unlimited pause
- * still ends when the receiver counts as stuck. */
+/* Returns the time limit of a pause. Unless the sender has a deadline, there is no limit while the queue is
+ * nearly full. With a limit, each sender that reached the limit would add a message, and many senders would
+ * overflow the queue. An unlimited pause still ends when the receiver counts as stuck. */
 static uint64_t longest_pause_ms(const struct co *co, bool is_nearly_full)
 {
     if (pressure_has_deadline(co->proc))
@@ -230,8 +232,8 @@ static uint64_t longest_pause_ms(const struct co *co, bool is_nearly_full)
     if (is_nearly_full)
         return TIME_FOREVER;
 
-    /* A remote pause may last longer, because the other node needs a moment to report that its receiver is
-     * slow. */
+    /* A pause for a receiver on another node may last longer, because that node needs a moment to report that
+     * the receiver is slow. */
     return co->pause.kind == PAUSE_REMOTE ? BUSY_SLOW_MS + SHORT_PAUSE_MS : BUSY_SLOW_MS;
 }
 
@@ -240,8 +242,9 @@ bool pressure_keeps_pausing(struct vm *vm, struct co *co)
     uint64_t paused_ns = env_now_ns(vm->shared->rt->env) - co->pause.began_ns;
     struct busy busy = examine_for(vm, co, &co->pause);
 
-    /* A sender waits only until the queue is shorter, and not for the whole backlog. The length of the
-     * router's queues is out of date until the router has read its mailbox. */
+    /* A sender waits only until the queue is shorter than `pause.length`, and not until the queue is empty. A
+     * sender to the router also waits until the router has read its mailbox, because the reported length of
+     * the router's queues is out of date until then. */
     bool is_shorter = busy.length < co->pause.length &&
                       !(co->pause.kind == PAUSE_ROUTER && has_unread_messages(vm, vm->router));
     if (busy.length > 0 && is_shorter)

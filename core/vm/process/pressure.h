@@ -48,8 +48,9 @@ static inline bool pressure_has_busy_remote(const struct vm *vm)
 }
 
 /* Call after a send or a cast, at a point where Lua can yield. The destination is `name`, or `to` if `name`
- * is NULL. `name_id` comes from the message. If the sender must pause, this function begins the pause and
- * returns true. The calling C function must then return the result of wait_park to Lua. */
+ * is NULL. Pass the `name_id` field of the sent message as `name_id`. If the sender must pause, this function
+ * begins the pause and returns true. The calling C function must then return the result of wait_park to
+ * Lua. */
 bool pressure_begin_pause(struct vm *vm, struct pid to, const struct named_dest *name, uint32_t name_id);
 
 /* Like busy_examine, for a process on any node. */

@@ -12,8 +12,8 @@
  * lua/dozor/boot/boot.lua. */
 int turn_next(lua_State *L);
 /* Returns the process `to` if the running process may call it directly, otherwise NULL. A direct call
- * requires that `to` is idle and on this worker. Once the caller's time slice is used up, the worker's inbox
- * must also be empty. */
+ * requires that `to` is idle and on this worker. Once the caller's time slice is used up, a direct call also
+ * requires that the worker's inbox is empty, and that the caller's turn is not itself nested. */
 struct proc *turn_idle(struct vm *vm, struct pid to);
 /* Pushes the value at idx for use by another process in the same Lua state. A scalar is pushed unchanged, and
  * a table is copied. Returns false if the value must be encoded instead. */

@@ -64,7 +64,7 @@ void behaviors_fini(struct behaviors *b);
 /* Adds a directory to the end of the search path. Built-in behaviours come last. */
 int behaviors_add_dir(struct behaviors *b, const char *dir);
 /* Records whether a test has replaced the C behaviour of this name with a stub. The behaviour need not exist
- * yet. The processes of a stubbed behaviour are started by Lua. */
+ * yet. A stubbed behaviour is started as a Lua process instead of a C process. */
 int behaviors_set_stubbed(struct behaviors *b, const char *name, size_t len, bool is_stubbed);
 bool behaviors_is_stubbed(struct behaviors *b, const char *name, size_t len);
 

@@ -426,8 +426,8 @@ end
 local has_checked_capacities = false
 
 --- Warns if a child's weight exceeds the capacity of every node that may run the child. The first call with a
---- weight also validates each node's attribute `capacity`. A config without weights is not validated in this
---- way, because `capacity` is then an ordinary attribute that may have any value.
+--- weight also validates each node's attribute `capacity`. In a config without weights, `capacity` is not
+--- validated, because it is then an ordinary attribute that may have any value.
 local function check_weight(weight, field, hosts)
   if not util.is_integer(weight, 1) then return end -- the core reports an invalid weight
 

@@ -119,13 +119,14 @@ local function with_room(plan, child, up)
 end
 
 --- Updates the plan for a move: subtracts the room that the child needs from the free room of `node`. The
---- room that the child frees on its old node is not added, because the moves may be made in another order.
+--- room that the child frees on its old node is not added, because the moves may not happen in the order in
+--- which they were planned.
 local function take_room(plan, child, node)
   if child.room_needed > 0 then plan.loads[node].room = plan.loads[node].room - child.room_needed end
 end
 
---- Chooses the node to which a drain moves a child with a weight. Returns nil if the child stays, for example
---- because no other node has room for it.
+--- Chooses the destination of a child that has a weight, for a drain. Returns nil if the child stays, for
+--- example because no other node has room for it.
 ---@param plan table empty before the first call, and the same for all children of the supervisor
 ---@param child { id: string, node: string, room_needed: integer }
 ---@return string?

@@ -38,8 +38,8 @@ local function split(line)
   return texts
 end
 
---- Decodes `text` if it is a JSON number, boolean or string. Otherwise returns nil if `text` begins with a
---- double quote, and `text` itself if it does not.
+--- Decodes `text` if it is a JSON number, boolean or string. Any other text is returned unchanged, unless it
+--- begins with a double quote, in which case the result is nil.
 local function value_of(text)
   local is_json, value = pcall(json.decode, text)
   local kind = is_json and type(value)
@@ -103,9 +103,10 @@ function M.of_search(line)
   return conditions, options
 end
 
---- Parses the values of --where. Each is exactly one condition. All the text after the first operator is the
---- operand, even if it looks like another condition, because a script may put any text there. Prints a
---- warning if the dashboard's search would parse the same text differently.
+--- Parses the values of --where. Each value is exactly one condition. All the text after the first operator
+--- is the operand, even if it looks like another condition, because a script that runs the command may pass
+--- arbitrary text as the operand. Prints a warning if the dashboard's search would parse the same text
+--- differently.
 ---@param client dozor.control.Client
 ---@return dozor.Condition[]
 function M.of_option(client)

@@ -51,8 +51,8 @@ end
 
 local function score_text(by, score) return by == "memory" and text.bytes(score) or text.number(score) end
 
---- Builds the table that `dozor ps` prints. The table also lists large modules, which the JSON output omits
---- because they are not processes.
+--- Builds the table that `dozor ps` prints. The table also lists the modules that keep a lot of memory
+--- alive. The JSON output omits those modules, because they are not processes.
 local function table_of(options, found)
   local by, list = options.by, found.list
   if found.modules[1] then list = util.top(util.append(found.modules, list), "score", options.limit) end

@@ -37,8 +37,8 @@ end
 M.for_callers = new_gate(1000)
 M.for_scans = new_gate(500)
 
---- Lets as many waiting starts begin as the limit allows. Each start counts as running as soon as it is
---- woken.
+--- Wakes the starts that are waiting at the gate, until the gate's limit is reached. Each start counts as
+--- running as soon as it is woken.
 local function admit(gate)
   while gate.running < gate.limit and not gate.line:is_empty() do
     gate.running = gate.running + 1

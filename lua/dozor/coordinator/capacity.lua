@@ -5,8 +5,8 @@
 --- so the unit keeps its room across restarts.
 ---
 --- A node that agrees to receive a moving unit *reserves* room for that unit. Without reservations, the node
---- would agree to all the moves of a drain, and a unit that does not fit would be refused only after it had
---- been stopped on its old node.
+--- would agree to every unit that a draining node offers, even if those units do not fit together. A unit
+--- that does not fit would then be refused only after it had been stopped on its old node.
 
 local core = require "dozor.core"
 local requests = require "dozor.coordinator.requests"
@@ -18,9 +18,10 @@ local MAX_WEIGHT = 1e9 -- as in core/proc/table.h
 
 local reservations = {} ---@type table<string, { weight: integer, from: string }> by the unit's key
 
---- Returns a child's weight. The weight comes from the child's listed spec, from the template, or, for a
---- dynamic child, from the spec `with`. The share (this node's part of the shared supervisor) has not
---- validated `with` yet, so the weight may be invalid. An invalid weight counts as 0.
+--- Returns a child's weight. The weight comes from the child's listed spec, from the supervisor's template,
+--- or, for a child that is added at run time, from the spec in the parameter `with`. The share (this node's
+--- part of the shared supervisor) has not validated `with` yet, so the weight may be invalid. An invalid
+--- weight counts as 0.
 ---@param registration dozor.coordinator.Registration
 ---@param id string|false
 ---@param with? any[]|dozor.ChildSpec
@@ -39,7 +40,7 @@ function M.requested_weight(registration, request)
   return M.weight_of(registration, request.id, requests.with_of(request))
 end
 
---- Whether a child's spec, which may be invalid, has the field `weight` at any depth.
+--- Whether a child's spec, or any child spec nested in it, has the field `weight`. The specs may be invalid.
 ---@param child any
 ---@return boolean
 function M.has_weights(child)
@@ -71,8 +72,9 @@ end
 --- room is freed when the unit is removed.
 ---@param key string
 ---@param weight integer
----@param is_blind? boolean true if the start skips the look-up of the record. Such a start fails to claim the
----   record if the unit is still on its old node, so the reservation is kept for a later start
+---@param is_blind? boolean true if the start skips the look-up of the record. Such a start does not use the
+---   reservation, because its claim fails if the unit is still on its old node. The reservation is kept for
+---   a later start
 ---@return dozor.Error?
 function M.take(key, weight, is_blind)
   local reservation = not is_blind and reservations[key]
@@ -81,8 +83,8 @@ function M.take(key, weight, is_blind)
   return refusal
 end
 
---- Changes a unit's weight. If the new weight does not fit, changes nothing and returns the refusal. With
---- `is_forced`, the change is made even above the capacity.
+--- Changes a unit's weight. If the new weight does not fit, changes nothing and returns an error. With
+--- `is_forced`, the weight is changed even if the node's load then exceeds its capacity.
 ---@param unit dozor.coordinator.Unit
 ---@param weight integer
 ---@param is_forced? boolean

@@ -379,9 +379,9 @@ immediate.note_reload = expiry.note_reload
 immediate.count_restarts = restart_counts.update
 waiting.stop = registrations.stop_everywhere
 
---- Refuses a child spec that has a weight if any node that shares the supervisor runs a version of dozor
---- without support for weights. After a failover, the older node would be responsible for some children with
---- weights. That node would reject their specs, so those children would stay down.
+--- Refuses a child spec with a weight while any node that shares the supervisor runs an older version of
+--- dozor that does not support weights. Without this check, a failover could make the older node responsible
+--- for children with weights. That node would reject their specs, so those children would stay down.
 local function check_weight_is_known(asked)
   if not capacity.has_weights(asked.with) then return end
   local older = peers.nodes_with(asked.name, function(peer) return not peer.knows_weights end)[1]

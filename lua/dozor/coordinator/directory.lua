@@ -250,8 +250,9 @@ local function place(request, own_refusal)
     load_error = load_error or outcome.load_error
     if outcome.expects_room then expects_room = true end
 
-    -- A lack of room takes precedence over other causes, because the unit can wait for room. A refusal from a
-    -- node that is merely unavailable, such as a draining node, is not reported as the cause.
+    -- Choose which node's refusal to report as the cause. A lack of room takes precedence over other
+    -- refusals, because the unit can wait for room. A refusal from a node that is merely unavailable, such as
+    -- a draining node, is never chosen.
     if errors.unplaced_weight(outcome.cause) then
       cause, full_nodes = outcome.cause, util.append(full_nodes or {}, { profile.node })
     elseif outcome.cause.code ~= "no_available_node" and not full_nodes then

@@ -1,16 +1,17 @@
 --- eviction.lua - makes room on a node that has reached `max_children`. It finds the child that has been idle
 --- longest, and puts that child to sleep.
 ---
---- Only the child itself knows when it was last used. The coordinator keeps each supervisor's candidates in a
---- heap, ordered by `used_at`. `used_at` is the last use that the coordinator knows of, so the child may have
---- been used later. The first candidate is asked to sleep, on condition that it has not been used since the
---- second candidate's `used_at`. If the first candidate has been used since then, it replies with the time of
---- its last use, and is put back into the heap with that time.
+--- Only the child itself knows when it was last used. For each supervisor, the coordinator keeps a heap of
+--- *candidates*, the children that could be put to sleep. The heap is ordered by `used_at`, oldest first.
+--- `used_at` is the time of the last use that the coordinator knows of, so the child may have been used
+--- later. The first candidate is asked to sleep, on condition that it has not been used since the second
+--- candidate's `used_at`. If the first candidate has been used since then, it replies with the time of its
+--- last use, and is put back into the heap with that time.
 ---
---- At most MAX_SEARCHES starts search for a candidate at once, and the other starts wait in line. The limit
---- has two reasons. First, concurrent searches take turns, so in a large burst no search would end until all
---- searches had made their attempts. Second, the requests to sleep could queue up for longer than REPLY_MS,
---- and idle children would then count as busy.
+--- Each start of a child that needs room runs its own search for a candidate. At most MAX_SEARCHES searches
+--- run at once, and the other starts wait in line. The limit has two reasons. First, concurrent searches take
+--- turns, so in a large burst no search would end until all searches had made their attempts. Second, the
+--- requests to sleep could queue up for longer than REPLY_MS, and idle children would then count as busy.
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
@@ -145,9 +146,10 @@ local function evict_one(name)
   return has_room, attempts
 end
 
---- Called when a search has ended. Normally lets the next start in line begin its search. But if the failed
---- searches have together asked at least as many children to sleep as the supervisor has on this node,
---- refuses all starts in line, because their searches would only ask the same children again.
+--- Called when a search has ended. Normally lets the next start in line begin its search. However, the failed
+--- searches may together have made at least as many requests to sleep as the supervisor has children on this
+--- node. Further searches would then only ask the same children again, so this function refuses all starts in
+--- line.
 ---@param searches dozor.coordinator.Searches
 local function pass_on(searches, name)
   local line = searches.line

@@ -6,8 +6,8 @@
 ---   1. It begins the operation "move" or "restart" (lifecycle.lua), so a unit that is still starting moves
 ---      only after its start is over.
 ---   2. `choose_destination` runs the selector, and asks the chosen node whether it would accept the unit.
----      The unit is not disturbed until a node has agreed and has reserved room for the unit's weight. A
----      shutdown that is short of time does not ask the chosen node.
+---      The unit is not disturbed until a node has agreed and has reserved room for the unit's weight.
+---      During a shutdown that is short of time, the selector runs, but the chosen node is not asked.
 ---   3. `await_ready` runs the *handover* (handover.lua): each process of the unit runs `before_move`,
 ---      finishes its current work, and sets the other messages aside. The operation is suspended meanwhile.
 ---      If anything has changed, the move begins again.
@@ -103,8 +103,9 @@ local SAME_NODE = { code = "no_available_node", message = "it has failed to move
 
 -- ----------------------------------------------------------------------------------------------- one unit --
 
---- Several moves of a unit may overlap, such as a drain and a dry run. Those moves share one reservation on
---- each node, so only the move that ends last cancels the reservation.
+--- Several moves of a unit may overlap, such as a drain and a dry run. A node that agrees to receive the unit
+--- reserves room for it only once, so the moves share that reservation, and only the move that ends last
+--- cancels the reservation.
 local open_moves = {} ---@type table<string, integer> by the unit's key
 local has_reservations = {} ---@type table<string, true> by the unit's key
 
@@ -408,8 +409,9 @@ local function move_unit(unit, options)
   if missed_saves.first(options.saves) then return { kind = "no_node", cause = missed_saves.CAUSE } end
   if not units.begin_operation(unit, "move") then return end
 
-  -- If the unit must stop on this node, the destination needs room only for the unit's own weight. The unit's
-  -- children may then be left pending for lack of room.
+  -- If the unit cannot stay on this node (`must_stop`), the destination needs room only for the unit's own
+  -- weight, and not for the weights of its children. The unit's children may then be left pending for lack of
+  -- room.
   local request = request_for(unit, options.cause)
   if not options.must_stop then request.weight = weight_with_children(unit) end
   local excluded = util.merge({ [core.node()] = options.leaves }, options.excluded or {})

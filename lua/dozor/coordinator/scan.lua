@@ -388,9 +388,10 @@ local function estimated_room()
   return room
 end
 
---- Ends the backoffs of units that were declined for lack of room, so that they are retried. Only as many
---- units are retried as fit into the free room of the nodes that declined them. Retrying all pending units
---- whenever one unit leaves would cost a look-up and a placement for each pending unit.
+--- Ends the backoffs of units that were declined for lack of room, so that they are retried. A unit is
+--- retried only if a node that declined it now has room for it, after allowing for the other units that this
+--- call retries. Retrying all pending units whenever one unit leaves would cost a look-up and a placement for
+--- each pending unit.
 local function retry_where_room_is_free()
   local waiting = {}
   for key, backoff in pairs(backoffs) do
@@ -619,7 +620,8 @@ function M.missing()
 end
 
 --- Returns the children that this node cannot start because no node matches their `where`, or because no node
---- has room for them. If no node matches the `where` of a whole tree, all children of that tree are listed.
+--- has room for them. If no node matches the `where` of a supervisor whose whole tree is one unit, the result
+--- lists all children of that supervisor.
 ---@param name string the supervisor's name
 ---@return dozor.ChildRecord[]
 function M.unmatched(name)

@@ -489,8 +489,9 @@ end
 
 --- Like `refusal`, for a unit that is about to move here. If this node is at `max_children`, this function
 --- tries to put an idle child to sleep, and waits for the result. No child is put to sleep for a rebalance.
---- Room for the unit's weight is reserved before the wait. If the unit's old node were lost during the wait,
---- nothing would cancel a reservation that was made afterwards.
+--- Room for the unit's weight must be reserved before the wait, because the unit's old node may be lost
+--- during the wait. The loss cancels only the reservations that exist at that moment, so a later reservation
+--- would never be cancelled.
 ---@param request dozor.coordinator.Request
 ---@return dozor.Error?
 function M.refusal_of_move(request)
@@ -701,8 +702,8 @@ local function start_dynamic(unit, request, record)
 
   local with = dynamic_args_or_spec(unit, request)
   if not unit.registration.template then
-    -- The node's load includes the weight of the spec in the request, but the record may contain a spec with
-    -- another weight.
+    -- So far, the node's load includes the weight from the request's spec. The unit may start with the spec
+    -- from its record instead, and that spec may have a different weight.
     local refusal = capacity.reweigh(unit, capacity.weight_of(unit.registration, unit.id, with))
     if refusal then return { kind = "declined", cause = refusal } end
     unit.spec = with
@@ -771,9 +772,9 @@ local function run_start(unit, request, started)
   claims.release(unit)
 end
 
---- Runs the operation "set_desired_state", which makes a child always on, and saves the arguments or the spec
+--- Runs the operation "set_desired_state", which makes a child always on and saves the arguments or the spec
 --- for the child's next start. Raises if the share rejects those arguments or that spec, or if a new weight
---- does not fit. Returns false if the child is gone, or this node has lost the record.
+--- does not fit. Returns false if the child is gone, or if this node has lost the record.
 local function make_always_on(unit, request)
   if not M.begin_operation(unit, "set_desired_state") then return false end
 
@@ -808,9 +809,9 @@ local function make_always_on(unit, request)
   return is_saved
 end
 
---- After an update, applies the new weights of the listed children and of the template to the node's load,
---- even if the load then exceeds the capacity. A child that the update removes still counts towards the load
---- until that child has stopped.
+--- Recomputes the node's load after an update, using the new weights of the listed children and of the
+--- template. The new weights apply even if the load then exceeds the node's capacity. A child that the update
+--- removes still counts towards the load until that child has stopped.
 ---@param registration dozor.coordinator.Registration
 function M.refresh_weights(registration)
   for _, unit in claims.each() do
@@ -1075,8 +1076,9 @@ function M.leave_to_scan(request, full_nodes)
   local child = registration and registration.children[request.id]
   if not child or child.is_temporary then return false end
 
-  -- Marking the record requires claiming it. Starts are sent to the node that holds the record, so this node
-  -- may claim the record only if the selector has chosen this node.
+  -- Marking the record requires claiming it. Requests to start the unit are sent to the node that holds the
+  -- record. This node may therefore claim the record only if the selector has chosen this node, which is the
+  -- case if this node is in `full_nodes`.
   if (store.try("look_up", key) or {}).desired_state == "always" then return true end
   local can_claim = me.registrations[request.name] == registration and me.is_ready and not claims.get(key)
   if not (can_claim and util.contains(full_nodes, core.node())) then return false end

@@ -262,8 +262,8 @@ local function conditions_of(line)
   return where, texts
 end
 
---- Returns the options that make `dozor workflows` select the same workflows as `list` does for `params`.
---- Raises a usage error for a condition that `list` refuses.
+--- Converts `params` to options of `dozor workflows`. With those options, the command selects the same
+--- workflows as the function `list` below. Raises a usage error for a condition that `list` refuses.
 ---@param params { status: string?, where: string?, bound: string? } `bound` is a further condition
 ---@return table<string, any>
 function M.filters_of(params)

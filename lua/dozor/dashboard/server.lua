@@ -410,8 +410,8 @@ end
 
 local WORKFLOW_ACTIONS = { retry = true, cancel = true }
 
---- Runs an action of `dozor workflows` on one workflow, or on all the workflows that the query `entities`
---- lists for the same parameters. Returns nil for an unknown action.
+--- Runs an action of `dozor workflows` on one workflow, or on all the workflows that the dashboard's query
+--- `entities` lists for the same parameters. Returns nil for an unknown action.
 ---
 --- With `dry_run`, this function changes no workflow. It returns the number of matching workflows, and a
 --- search condition named `bound`. Passing `bound` to a later call excludes the workflows that have begun

@@ -36,7 +36,8 @@ export function actionBar(scope, offers) {
     const plan = await prepare()
     return { ...plan, phase: plan.result ? 'done' : 'asking' }
   })
-  // The second click of a double click may come before the page is redrawn, or may land on a button that has just appeared.
+  // Ignore the second click of a double click. That click may come before the page is redrawn, or may land on
+  // a confirmation button that has just appeared.
   const confirm = event => { if (action.phase === 'asking' && event.detail < 2) perform(action) }
   const buttons = action.phase === 'asking'
     ? [h('span', { class: 'question' }, action.question), h('button', { key: 'yes', class: 'yes', onclick: confirm }, action.yes),

@@ -38,8 +38,8 @@ export const onChange = fn => { changed = fn }
 
 /**
  * Sets or removes the URL's parameter `access`, which says what rights this tab's access key has. Every link
- * of the page inherits the parameter. A link that is opened in a new tab can therefore use a saved key that
- * has no more rights than this tab's key.
+ * of the page inherits the parameter. When a link is opened in a new tab, that tab uses the parameter to
+ * choose a saved key that has no more rights than this tab's key.
  */
 function markAccess(access) {
   const search = access ? `?access=${access}` : ''
@@ -49,8 +49,9 @@ function markAccess(access) {
 const slotOf = access => access ? `key-${access}` : 'key'
 
 /**
- * Moves the access key from the URL into the tab's own storage. If the tab has no key, uses the key that
- * `rememberKey` has last saved for the value of the URL's parameter `access`.
+ * Moves the access key from the URL into the tab's own storage. If neither the URL nor the tab's storage has
+ * a key, uses a key that `rememberKey` has saved. The URL's parameter `access` selects which saved key is
+ * used.
  */
 function takeKey() {
   const given = /[?&]key=([^&]*)/.exec(location.search)?.[1] // percent-encoded, as the node accepts it

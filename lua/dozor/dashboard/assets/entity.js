@@ -108,8 +108,8 @@ const historyRow = row => h('li', { key: row.seq }, h('time', {}, clock(row.at))
 const pages = pager()
 
 /**
- * Shows a child's history. If the child has no history, a note says so, but only if the child saves its
- * state.
+ * Shows a child's history. A child that saves its state but has no history gets a note that says so. Other
+ * children get no such note.
  */
 function historyCard(path, { node, behavior }) {
   const { reply, fault } = history.get({ of: path, node, after: pages.cursor(path) })

@@ -83,8 +83,8 @@ local function commit_alone(activation, must_save, sent, requests)
   end
 
   -- `flush_outgoing` returns nothing if it had to wait for a full link to another node, and must then be
-  -- called again. The first call is outside the loop, because LuaJIT abandons a trace that enters a loop and
-  -- leaves it at once.
+  -- called again. The first call usually succeeds. It is outside the loop, because LuaJIT abandons a trace
+  -- that enters a loop and leaves the loop at once.
   local time = flush_outgoing()
   while not time do
     time = flush_outgoing()

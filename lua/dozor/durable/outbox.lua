@@ -119,9 +119,10 @@ function M.after_save(sent)
   router.wake(addresses)
 end
 
---- Called when the store reports that a request id was used for a different message. The message may in fact
---- be the same, because an earlier version of dozor may have saved a different digest for it. This function
---- checks for that case, and returns the same results as `store.enqueue`.
+--- Called when the store reports that a request id was used for a different message. The two messages may in
+--- fact be equal, because an earlier version of dozor may have saved a different digest for the same message.
+--- This function compares `message` with the saved digest in the old way (`old_digests`), and returns the
+--- same results as `store.enqueue`.
 local function compare_with_old_digest(key, request_id, message, deadline)
   local receipt = store.run_until({ "find_request", store_operations.enqueue_key(key), request_id }, deadline)
   if receipt == nil or receipt == store_operations.LOCKED then return nil end

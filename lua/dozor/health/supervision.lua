@@ -118,7 +118,7 @@ local function is_recent(since) return not since or core.wall_ms() - since < AWA
 
 --- Reports one problem for all the children that fit on no node, because the remedy is the same for all of
 --- them. While a node is restarting, the problem's severity is only `info`. Returns a table that maps each
---- supervisor's path to the number of its always-on units that lack room.
+--- supervisor's path to the number of its always-on children that fit on no node.
 ---@param failures dozor.coordinator.Failure[] including the failures of children that start on demand
 ---@return table<string, integer>
 local function check_room(add, replies, notable, failures, restart)
@@ -160,7 +160,8 @@ local function check_shared(add, all, is_restarting, without_room)
 
   local count = all.missing - without_room
   if count > 0 and not awaits_start then
-    -- If the first missing child lacks room, `check_room` has already reported it, so do not name it here.
+    -- If the first missing child fits on no node, `check_room` has already reported that child, so refer to
+    -- the supervisor instead.
     if errors.unplaced_weight(first.cause) then first = { path = all.path } end
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
     local what = ("%s: %s"):format(shared_view.missing_text({ first_missing = first }, count), cause)

@@ -217,7 +217,7 @@ local function header_lines(headers)
   end
 
   -- By default, libcurl tells the server that it accepts compression. The server could then apply a Range
-  -- header to the compressed body, so a request with a Range header asks for an uncompressed body.
+  -- header to the compressed body, so ask for an uncompressed body if the request has a Range header.
   if headers.range and not headers["accept-encoding"] then lines = lines .. "accept-encoding: identity\n" end
 
   for name, value in pairs(DEFAULT_HEADERS) do

@@ -41,7 +41,8 @@ local MESSAGES = {
   too_large = "the request is too large",
 }
 
---- Returns a `too_large` error with the message `text`, which names the limit and is shown to the client.
+--- Returns a `too_large` error whose message is `text`. The client sees this message, which should name the
+--- limit that the request has exceeded.
 ---@param text string
 ---@return table
 function M.too_large(text) return { code = "too_large", message = text, message_for_client = text } end

@@ -97,12 +97,14 @@ local function close(file)
   file.fd = nil
 end
 
---- Opens a file inside the folder, or returns nil. Only a regular file is opened for reading. The file is
---- closed automatically if the process is killed.
+--- Opens the file `name` inside `folder`. Returns nil if the file does not exist, is outside that folder, or
+--- must not be served. Only a regular file is opened for reading. The file is closed automatically if the
+--- process is killed.
 ---
---- The file is first opened with O_PATH, to check its location and its type. Unlike a normal open, this does
---- not block on a FIFO, and closing the descriptor releases none of SQLite's locks on the file. The
---- descriptor keeps referring to the checked file, even if a symbolic link is redirected after the check.
+--- The file is first opened with O_PATH, to check its location and its type. Unlike a normal open, an open
+--- with O_PATH does not block on a FIFO. Also, if the file is an SQLite database, closing an O_PATH
+--- descriptor does not release SQLite's locks on the file. The descriptor keeps referring to the checked
+--- file, even if a symbolic link is redirected after the check.
 local function open(folder, name)
   local root = uv.fs_realpath(folder) -- resolved for each request, because a deployment may change a link
   if not root then return nil end
@@ -130,7 +132,8 @@ end
 --- Like `open`, but only for the usual case: a regular file whose path below the folder has no symbolic link.
 --- `name` is then the file's real path, so the resolved path needs no second check.
 local function open_plain(folder, name)
-  -- A name that contains ".db" may be a file of an SQLite store. Leave it to `open`, which checks for that.
+  -- A file whose name contains ".db" may belong to an SQLite store, and must then not be served. Leave such a
+  -- file to `open`, which checks whether it belongs to a store.
   if name:lower():find(".db", 1, true) then return nil end
 
   local fd, size, mtime_sec, mtime_nsec, ctime_sec, ctime_nsec = core.open_plain_file(folder, name)
@@ -144,8 +147,8 @@ end
 
 --- Sends the file in chunks. This is the fallback when the file's descriptor cannot be handed to the
 --- connection (`core.attach_file`). Each chunk is sent in a call to `connection`. That call returns once the
---- socket has accepted the chunk, so a slow client costs one chunk of memory. If the file has shrunk, the
---- connection is closed early, and the client sees an incomplete response.
+--- socket has accepted the chunk, so only one chunk is held in memory even if the client is slow. If the file
+--- has shrunk, the connection is closed early, and the client sees an incomplete response.
 local function stream(http, file, connection, at, stop)
   while at < stop do
     local chunk = uv.fs_read(file.fd, math.min(CHUNK_BYTES, stop - at), at)
@@ -163,8 +166,8 @@ local function status_of_conditions(request, etag)
   if known and (known == "*" or known:find(etag, 1, true)) then return 304 end
 end
 
---- Returns the offsets of the start and the end of the requested range, or nil to send the whole file.
---- RFC 9110, section 14.2, lets a server ignore a request for several ranges.
+--- Returns the offsets of the start and the (exclusive) end of the requested range, or nil if the whole file
+--- should be sent. A request for several ranges gets the whole file, as RFC 9110, section 14.2, allows.
 local function range_of(request, file)
   local range, version = request.headers.range, request.headers["if-range"]
   if not range or request.method ~= "GET" or version and version ~= file.etag then return nil end
@@ -177,7 +180,8 @@ local function range_of(request, file)
   if not first and last and file.size > 0 then return math.max(file.size - last, 0), file.size end
 end
 
---- Adds the file's bytes from `at` up to `stop` to the response, and returns the route's result.
+--- Uses the file's bytes from `at` up to `stop` as the response's body. Returns the value that the route
+--- handler must return: the response, or NOREPLY if this function has already replied.
 local function send_body(http, file, response, from, at, stop)
   if stop - at <= CHUNK_BYTES then
     response.body = assert(uv.fs_read(file.fd, stop - at, at))

@@ -75,8 +75,8 @@ function M.receive(read, boundary, limits, on_file)
     if not part.name then return begin_text(part.field) end
     if part.name ~= "" then return begin_file(part) end
 
-    -- If the user has chosen no file in a file input, a browser sends a part with no file name and no
-    -- content. `begin_file` is therefore called only when data arrives.
+    -- If the user has chosen no file in a file input, a browser sends a part with an empty file name and no
+    -- content. Such a part must not count as a file, so `begin_file` is called only when data arrives.
     local append
     return function(data)
       append = append or begin_file(part)

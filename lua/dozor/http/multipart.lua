@@ -1,4 +1,4 @@
---- multipart.lua - splits a body of the type multipart/form-data (RFC 7578) as it arrives.
+--- multipart.lua - splits a multipart/form-data body (RFC 7578) into its parts while the body is arriving.
 
 local M = {}
 

@@ -86,7 +86,7 @@ local function adopt(fd, hidden)
 end
 
 --- Runs a function of `uv` on libuv's threads, and returns that function's result and error. A simulation has
---- no such threads, so it calls the function directly.
+--- no such threads, so in a simulation `operation` is called directly.
 ---@param file dozor.http.SpoolFile is kept open while the operation runs
 local function attempt(file, operation, ...)
   if core.simulated then return operation(...) end

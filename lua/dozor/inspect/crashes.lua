@@ -33,8 +33,8 @@ local function read_all()
       local crash = { path = path, pid = event.ended or event.pid, at = event.timestamp }
       crash.reason = event.reason
 
-      -- When a supervisor gives up, its event has no cause, so use the last crash among its children as the
-      -- cause.
+      -- The event of a supervisor that has given up contains no cause. Use the last crash among that
+      -- supervisor's children as the cause.
       local inner = event.reason == "max_restarts_exceeded" and by_path[path .. "/"]
       if inner then crash.reason = { code = event.reason, cause = inner.reason } end
 

@@ -181,8 +181,8 @@ local function search(word, id)
   return replies, silent
 end
 
---- Resolves a path such as "meters/inner/c-17" one level at a time. If a level is not found, returns nil and
---- a list of the nodes that have not replied and might run that level.
+--- Resolves a path such as "meters/inner/c-17" one level at a time. If the supervisor or child at some level
+--- is not found, returns nil and a list of the nodes that have not replied and might be running it.
 local function descend(path)
   local first, rest = path:match "^([^/]+)/(.+)$"
   if not first then return end

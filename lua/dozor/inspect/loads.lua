@@ -1,4 +1,5 @@
---- loads.lua - the loads of all nodes, for a command that plans several moves or starts.
+--- loads.lua - reads the loads of all nodes, for a command that plans to move or start several children. A
+--- node's *load* is the sum of its children's weights, and its *room* is its capacity minus its load.
 ---
 --- A node reserves no room for a child of an ordinary supervisor, or for a move that is only planned. If a
 --- command asked a node separately whether each child fits, the node would accept every child that fits by

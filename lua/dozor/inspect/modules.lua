@@ -50,8 +50,8 @@ local function list_files()
 end
 
 --- Like `list_files`, but also lists the functions of the users' files, and the tables in those functions'
---- upvalues. Without these entries, a module's private table would be attributed to any earlier file that
---- refers to one of the module's functions.
+--- upvalues. Without these entries, a module's private table would be attributed to any file that comes
+--- earlier in the list and refers to one of the module's functions.
 local function list_variables()
   local values, title_of, add = list_files()
 

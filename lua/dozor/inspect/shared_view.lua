@@ -405,8 +405,8 @@ function M.merge_trees(replies, fold)
   return list, shared
 end
 
---- Returns "pending" if the child `all.first_missing` is waiting for room or for a node that matches its
---- `where`. Otherwise returns "missing".
+--- Returns "pending" if the child `all.first_missing` is waiting for a node that has room for it, or for a
+--- node that matches the `where` of its selector. Otherwise returns "missing".
 ---@param all { first_missing: { cause: any }? }
 function M.missing_status(all)
   return all.first_missing and errors.is_unmatched(all.first_missing.cause) and "pending" or "missing"

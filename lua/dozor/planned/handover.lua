@@ -156,7 +156,8 @@ function M.walk(handover)
 end
 
 --- Returns the sum of the weights of a child's descendants that run on `node`. Those descendants move with
---- the child, so its next node needs room for them too. Waits for the supervisors' replies.
+--- the child, so the node to which the child moves needs room for them too. Waits for the supervisors'
+--- replies.
 ---@param sup dozor.Pid
 ---@param id string
 ---@param node string

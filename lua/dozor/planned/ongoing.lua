@@ -3,8 +3,8 @@
 ---
 --- A command that restarts children registers with the process "@operations" of every node. That process runs
 --- only while such a command is running. When the process ends, it stores the current time in a runtime
---- setting, which a health check can read without waiting. If a node replies too slowly, the command does not
---- register with that node.
+--- setting, which a health check can read without waiting. The command waits at most PEERS_MS for the nodes,
+--- so it may fail to register with a slow node.
 
 local core = require "dozor.core"
 local cluster = require "dozor.cluster"

@@ -12,7 +12,8 @@ ffi.cdef [[
 local M = {}
 
 local TICKS_PER_SECOND = 100 -- in /proc, on every architecture that dozor supports
--- Captures the fields 14 to 17 and 24 of /proc/PID/stat. The second field is the name, in parentheses.
+-- Captures fields 14 to 17 (the CPU times) and 24 (the resident pages) of /proc/PID/stat. The pattern counts
+-- the fields from the last ")", which ends field 2, the process's name.
 local STAT_USAGE = "^.*%)" .. (" %S+"):rep(11) .. (" (%d+)"):rep(4) .. (" %S+"):rep(6) .. " (%d+)"
 
 M.MEMORY_INTERVAL_MS = 2000
@@ -101,7 +102,8 @@ local function family_of(program)
     end
   end
 
-  -- The scan may be outdated: the program may have started since then, and any process may have exited.
+  -- The scan may be outdated. The program may have started after the scan, so its pid is added here. A
+  -- scanned process may have exited, so each pid is checked again.
   for _, pid in ipairs(util.append({ program.pid }, recent_members(program.pid))) do
     if not family[pid] and parent_of(pid, program.pid) then add(pid) end
   end

@@ -3,8 +3,8 @@
 --- A program without a readiness probe counts as started as soon as it runs. If the program receives messages
 --- on its input (it has a `protocol`), it counts as loaded only once it has read from its input. The pool
 --- cannot ask the member whether the program has loaded, because the member's behaviour may wrap `program`
---- and define its own messages. The pool asks a *reporter* instead. A reporter is a hidden process. Its name
---- contains the pid of its *owner*, the process that runs the program.
+--- and define its own messages. The pool asks a *reporter* instead. A reporter is a hidden process. A
+--- reporter's registered name contains the pid of its *owner*, the process that runs the program.
 
 local process = require "dozor.process"
 local spawn = require "dozor.runtime.spawn"
@@ -16,7 +16,8 @@ local M = {}
 local function reporter_name(owner) return "dozor.loading " .. tostring(owner) end
 
 --- Maps the pid of each owner on this worker to the set of `has_read` functions that the owner's reporter
---- calls. A behaviour that wraps `program` may start any number of programs, so each set is weak.
+--- calls. Each set has weak keys, so that the functions of ended programs can be collected. Otherwise a set
+--- could grow without limit, because a behaviour that wraps `program` may start any number of programs.
 ---@type table<dozor.Pid, table<(fun(): boolean), true>>
 local checks_of = {}
 
@@ -36,8 +37,8 @@ function REPORTER.handle_info(_, state)
   process.exit()
 end
 
---- Adds a program to the calling process's reporter, and starts the reporter if necessary. The reporter exits
---- with the calling process.
+--- Makes the calling process's reporter report on one more program, and starts that reporter if necessary.
+--- The reporter exits with the calling process.
 ---@param has_read fun(): boolean returns whether the program has read from its input, and must not wait. The
 ---   reporter holds this function weakly, so the caller must keep a reference to it
 function M.start_reporter(has_read)

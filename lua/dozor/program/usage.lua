@@ -23,7 +23,7 @@ function M.add(program)
   list:set(program.pid, labels)
 end
 
---- `all` is a list of metrics. Removes the gauge LIST from it, and returns that gauge's series.
+--- Removes the gauge LIST from the list of metrics `all`, and returns that gauge's series.
 ---@param all dozor.inspect.Metric[]
 local function take_list(all)
   for i, metric in ipairs(all) do
@@ -32,7 +32,8 @@ local function take_list(all)
   return {}
 end
 
---- Returns the usage of each program of the list, by the pid of the program's dozor process.
+--- Measures the memory and CPU time of each program in `list`, the result of `take_list`. Returns the
+--- measurements, keyed by the pid of the dozor process that runs the program.
 local function measure_all(list)
   local found, turn_began = {}, core.now()
   for _, series in ipairs(list) do
@@ -45,7 +46,7 @@ local function measure_all(list)
   return found
 end
 
---- Returns the resident memory or the CPU time of each program and its descendants. May wait.
+--- Returns the resident memory or the CPU time of each program and its descendants. May suspend the caller.
 ---@param unit "bytes"|"seconds"
 ---@return table<dozor.Pid, number>
 function M.measure(unit)
@@ -56,8 +57,8 @@ function M.measure(unit)
   return found
 end
 
---- `all` is a list of metrics. Replaces the gauge LIST in it with metrics for the CPU time and memory of each
---- program that is a supervised child. May wait.
+--- Removes the gauge LIST from the list of metrics `all`. In its place, adds metrics for the CPU time and
+--- memory of each program that is a supervised child. May suspend the caller.
 ---@param all dozor.inspect.Metric[]
 function M.export(all)
   local list = take_list(all)

@@ -1,6 +1,7 @@
 --- forecast.lua - predicts the effect of the weights in a reloaded config: which new children will find no
---- room, and which nodes will end up above their capacity. The actual result may differ, because the
---- prediction runs no selector.
+--- room, and which nodes will end up above their capacity. The actual placement may differ, because the
+--- prediction only checks which nodes a child's `node_selector` allows, and does not run the selector to
+--- choose among them.
 
 local expected_nodes = require "dozor.routing.expected_nodes"
 local loads = require "dozor.inspect.loads"
@@ -24,7 +25,7 @@ local function count_running(nodes, change, leaves)
 end
 
 --- Assigns a child to its current node if the child fits there, and otherwise to the allowed node with the
---- most room. If the child does not fit, returns the reason why it will be pending.
+--- most room. If the child fits on no allowed node, returns the reason why the child will be pending.
 ---@param nodes dozor.inspect.Load[]
 ---@param change dozor.planned.Change
 ---@return string?
@@ -42,14 +43,14 @@ local function place(nodes, change)
   best.room = best.room - change.weight
 end
 
---- Sets `pending` in the changes whose children will not fit. Returns a note for each node that will be above
---- its capacity.
+--- Sets `pending` in the changes whose children will not fit. Returns a message for the operator about each
+--- node whose load will exceed its capacity.
 ---@param steps dozor.reload.Step[] of all nodes
 ---@return string[]
 function M.predict(steps)
   local weighted = {}
-  -- A child gives up its room when it moves. It also gives up its room when it restarts, unless it is a unit
-  -- of a shared supervisor.
+  -- A child frees its room on its current node when it moves. A child also frees that room when it restarts,
+  -- unless the child is a unit of a shared supervisor.
   local gives_up_room = {}
   for _, step in ipairs(steps) do
     for _, change in ipairs(step.changes) do
@@ -64,8 +65,8 @@ function M.predict(steps)
     count_running(by_id, change, change.action == "stop" or gives_up_room[change])
   end
 
-  -- Every node of a shared supervisor reports the same start, so the changes are grouped by path, and each
-  -- child is placed only once.
+  -- When a child of a shared supervisor starts, every node that runs the supervisor reports that start as a
+  -- change. The changes are therefore grouped by path, so that each child is placed only once.
   local function path_if_placed(change)
     return (change.action == "start" or gives_up_room[change])
       and change.weight > 0

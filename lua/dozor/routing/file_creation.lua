@@ -1,6 +1,6 @@
 --- file_creation.lua - asks the other nodes before this node creates the cluster's SQLite file.
---- store/one_file.lua has the rules. `probe` and `claim` wait for the peers, and only the process "$home"
---- (home_process.lua) calls them.
+--- store/one_file.lua has the rules that decide whether a node may create the file. `probe` and `claim` wait
+--- for the peers' answers, and are called only by the process "$home" (home_process.lua).
 
 local core = require "dozor.core"
 local expected_nodes = require "dozor.routing.expected_nodes"
@@ -15,9 +15,9 @@ local util = require "dozor.runtime.util"
 local M = {}
 
 M.RETRY_MS = 200 -- the peers are asked at most this often, however many children wait for the file
--- The longest time that this node waits for its peers to answer one round of questions. "$home" answers no
--- other request meanwhile, and a starting child may be waiting for such an answer. This time is therefore
--- shorter than the default `start_timeout_ms`.
+-- The longest time that this node waits for its peers to answer one round of questions. During a round,
+-- "$home" handles no other request, so a starting child that needs "$home" has to wait. This limit is shorter
+-- than the default `start_timeout_ms`, so that one round does not make the start of such a child time out.
 local LONGEST_ROUND_MS = 4000
 local POLL_MS = 20
 local RACE_ATTEMPTS = 10
@@ -45,7 +45,7 @@ local function ask_peers(question)
 
   local holder = objection and objection.holder
   if holder and answers[holder].has_file then peer_stores.note_holder(holder) end
-  -- A node that shares this folder may have created the file meanwhile.
+  -- Another node that runs in this node's folder may have created the file during the wait for the answers.
   if not one_file.is_here() then return objection end
 end
 
@@ -63,7 +63,8 @@ function M.is_connecting()
   return is_early and #peer_stores.connected_peers() + 1 < expected_nodes.count()
 end
 
---- Returns the reason why this node could not create the file at the moment, or nil. Changes nothing.
+--- Checks whether this node may create the file now, without creating it or asking to create it. Returns the
+--- reason why the node must not create the file, or nil if there is no objection.
 ---@param root string the path of the root supervisor that needs the file
 ---@return dozor.store.Objection?
 function M.probe(root)
@@ -83,9 +84,9 @@ function M.probe(root)
   return objection
 end
 
---- When a node asks to create the file, the peers remember that node, and from then on they create no file
---- unless that node has answered them. This node therefore asks to create the file only after `probe`, which
---- changes nothing, has found no objection.
+--- Asking to create the file has a lasting effect: each peer remembers the asking node, and will not create
+--- the file itself without first getting an answer from that node. This node therefore asks only after
+--- `probe`, which has no such effect, has found no objection.
 local function try_to_create(root)
   local objection = M.probe(root)
   if objection or not one_file.obstacle() then return objection end

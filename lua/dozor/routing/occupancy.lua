@@ -2,9 +2,10 @@
 --- when senders must pause.
 ---
 --- A *route* is the router's state for one address, including the queued messages (router.lua). A route is
---- either *working* or *stuck*. The room that stuck routes do not use is available to the working routes, and
---- senders pause while more than half of that room is filled. No sender pauses for a stuck route. A route
---- becomes stuck when both of these conditions hold:
+--- either *working* or *stuck*. The router has a limited amount of *room* for queued messages. The room that
+--- stuck routes do not use is available to the working routes, and senders pause while more than half of the
+--- available room is filled. No sender pauses for a stuck route. A route becomes stuck when both of these
+--- conditions hold:
 ---   - The route has delivered nothing for `core.stuck_ms`.
 ---   - The route's child has failed to start, or no other route's backlog has moved in that time.
 ---
@@ -12,9 +13,9 @@
 --- RESERVE bytes above that limit, so the backlog of one child does not cause the messages for other children
 --- to be dropped.
 ---
---- When a process exits, its unhandled messages come back to the router. Such a message is always accepted,
---- and takes no room from new messages. Each such message was in a mailbox before, so the mailbox limits
---- bound the total size of these messages.
+--- When a process exits, its unhandled messages come back to the router. The router always accepts these
+--- returned messages, and they do not reduce the room for new messages. Their total size is still bounded,
+--- because they come from mailboxes, which have limits.
 
 local core = require "dozor.core"
 local progress = require "dozor.routing.progress"
@@ -27,7 +28,8 @@ if core.worker_memory_mb > 0 then -- the queues must leave most of the memory to
 end
 local RESERVE = LIMIT / 4
 
---- The most routes whose process the router may be looking up or starting (*resolving*) at once.
+--- The router *resolves* a route by looking up or starting the route's process. This is the largest number of
+--- routes that the router may be resolving at once.
 M.MAX_RESOLVING = 100000
 
 -- All sizes are in bytes. A message counts as at least SMALLEST_MESSAGE, and a route that is being resolved
@@ -36,14 +38,17 @@ M.MAX_RESOLVING = 100000
 local SMALLEST_MESSAGE = math.max(math.floor(LIMIT / MAX_MESSAGES), 256)
 local RESOLVING_SIZE = math.floor((LIMIT + RESERVE) / M.MAX_RESOLVING)
 
--- A delivery counts as progress of a backlog only if the route has been using room for at least this long. A
--- message that only passes through the router does not show that a backlog is moving.
+-- A delivery counts as progress of a route's backlog only if the route has been taking up room in the router
+-- for at least this long. A message that only passes through the router does not show that a backlog is
+-- moving.
 local BACKLOG_AGE_MS = 1000
--- Children that start concurrently take turns, so even the first of many starts finishes late. For each start
--- that is under way, the backlogs therefore get this much extra time before they count as stuck.
+-- Children that start concurrently share the CPU, so when many children start at once, even the first one is
+-- ready late. For each start that is under way, the routes therefore get this much extra time before they
+-- count as stuck.
 local MS_PER_START = 0.3
 
---- The fields of a route that this module owns. They are nil or 0 while the route takes no room.
+--- This module owns the following fields of a route. They are nil or 0 while the route takes up no room in
+--- the router.
 ---@class dozor.routing.Occupant
 ---@field size? number the bytes of its messages, plus RESOLVING_SIZE while it is being resolved
 ---@field returned_size? number the part of `size` that is for messages that came back from an exited process
@@ -100,7 +105,8 @@ function M.set_stuck(route, is_stuck)
   route.is_stuck = is_stuck
 end
 
---- Notes that a route has delivered a message. Call it before `count_message` subtracts that message.
+--- Notes that a route has delivered a message. Call this function before `count_message` subtracts that
+--- message.
 ---@param route dozor.routing.Occupant
 function M.note_delivery(route)
   M.set_stuck(route, nil)
@@ -134,13 +140,13 @@ function M.fill()
 end
 
 --- Tells the core whether senders must pause. Returns true if the working routes fill more than half of their
---- room. While the result is true, the router must call this function regularly, and look for routes that
---- have become stuck.
+--- room. As long as this function returns true, the router must keep calling it regularly, and must look for
+--- routes that have become stuck.
 ---
---- The core also gets `length`, the number of queued messages, and a pausing sender may add one message each
---- time that `length` falls. `length` leaves out the messages that have come back from an exited process.
---- Otherwise, senders would add a new message whenever such a message is delivered. Each crash of a receiver
---- would then leave the queues fuller by a whole mailbox.
+--- This function also passes `length`, the number of queued messages, to the core. Each time that `length`
+--- falls, the core lets a pausing sender add one message. `length` leaves out the messages that have come
+--- back from an exited process. If they were counted, a sender would add a new message whenever one of them
+--- was delivered again, and each crash of a receiver would grow the queues by a whole mailbox.
 ---@param resolving integer the routes that are being resolved
 ---@return boolean
 function M.report(resolving)

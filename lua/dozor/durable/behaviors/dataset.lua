@@ -13,9 +13,9 @@
 ---     dataset.put(address, value)  dataset.get(address)
 ---
 --- The value is plain data of at most 1 MiB. Shortly after a `put` is committed, each worker's copy is
---- replaced as a whole. While the child cannot be reached, the copies stay as they are. A `put` of more than
---- 1 MiB raises `too_large`, and any other invalid call raises `bad_argument`. A call that raises one of
---- these errors changes nothing.
+--- replaced as a whole. While the dataset's process cannot be reached, the workers keep their current copies.
+--- A `put` of more than 1 MiB raises `too_large`, and any other invalid call raises `bad_argument`. A call
+--- that raises one of these errors changes nothing.
 
 local core = require "dozor.core"
 local check = require "dozor.check"
@@ -29,17 +29,20 @@ local M = { version = 1, durable = { "value" } }
 local POLL_MS = 5000 -- the child answers each poll within this time, even if nothing has changed
 local CALL_MS, RETRY_MS = 2 * POLL_MS, 500
 local IDLE_MS = 60000 -- a copy is dropped after a whole period of this length without a read
--- Clients cannot forge the message ANSWER, because its key is a boolean, which JSON cannot express.
+-- The child sends this message to itself when it is time to answer the waiting polls. Clients cannot forge
+-- the message, because its key is a boolean, which JSON cannot express.
 local ANSWER = { [true] = "answer" }
 
 -- ---------------------------------------------------------------------------------------------- the child --
 
 -- Each version of the dataset's value has a unique tag, by which the child recognises an outdated copy. A
 -- counter would not work, because its numbers would repeat after the state has been restored or forgotten.
--- The tag is not saved, because the record may have been changed while the child was stopped.
+-- The tag is not saved with the value. Each start creates a new tag, because the saved value may have been
+-- changed while the child was stopped.
 function M.init() return { tag = dozor.unique_id(), polls = {} } end
 
---- Replies to all waiting polls. The followers (see `follow`) poll again at once, and so fetch any new value.
+--- Replies to all waiting polls. The processes that keep the workers' copies current (see `follow`) then poll
+--- again at once, and so fetch any new value.
 local function answer_polls(state)
   for _, from in ipairs(state.polls) do
     dozor.reply(from, false)
@@ -83,7 +86,8 @@ function M.handle_info(msg, state)
   if type(msg) == "table" and msg[true] == "answer" then answer_polls(state) end
 end
 
--- Answer the polls before a move, because the move would otherwise wait for them.
+-- Answer the waiting polls before the child moves to another node. Otherwise the move would be delayed until
+-- the polls were answered.
 M.before_move = answer_polls
 
 -- -------------------------------------------------------------------------------------------- the workers --
@@ -97,8 +101,9 @@ M.before_move = answer_polls
 
 local copies = {} ---@type table<dozor.Address, dozor.dataset.Copy>
 
---- Waits until the value changes or the child ends the poll, and stores any new value in the copy. A
---- broadcast would be simpler than polling, but a partition could lose the broadcast.
+--- Waits until the value changes, or until the child replies that it has not changed. Stores any new value in
+--- `copy`. Broadcasting each new value would be simpler than polling, but a network partition could lose a
+--- broadcast.
 local function poll(address, copy)
   local reply = dozor.call(address, { op = "poll", tag = copy.tag }, CALL_MS)
   if reply then
@@ -111,8 +116,9 @@ end
 --- also a hidden process, so it neither keeps the host running nor counts as work of the process that first
 --- read the dataset.
 local function follow(address, copy)
-  -- The next test must not find this copy, but the test runner kills only the processes that are not hidden.
-  -- The follower therefore links to a visible process, and exits when that process is killed.
+  -- In a test run, this copy must not survive into the next test. However, the test runner kills only the
+  -- processes that are not hidden. The follower therefore spawns a visible process and links to it, so that
+  -- the follower exits when the runner kills that process.
   if runtime_settings.get "is_testing" then dozor.spawn(dozor.sleep, { "infinity" }, { link = true }) end
 
   repeat
@@ -171,8 +177,8 @@ function M.get(address)
   return copy.value
 end
 
---- Replaces the value. Waits until the value is saved, and raises like `dozor.call`. The workers' copies are
---- updated shortly afterwards, so an immediate `get` may still return the old value.
+--- Replaces the value. Waits until the value is saved, and may raise the errors of `dozor.call`. The workers'
+--- copies are updated shortly afterwards, so an immediate `get` may still return the old value.
 ---@param address dozor.Address
 ---@param value any
 function M.put(address, value) dozor.call(address, { op = "put", value = value }) end

@@ -190,8 +190,8 @@ end
 ---@field dropped? integer
 ---@field series { labels: string[], cells: number[] }[]
 
--- Once the node has had a load above 0, a gauge for the load exists. That gauge must be updated even if the
--- load returns to 0.
+-- True once `M.metrics` has created the gauge dozor_node_load. From then on, the gauge must be updated even
+-- if the load returns to 0.
 local has_had_load = false
 
 --- Returns the metrics of the servers, the store and the program. Only a shared store's lease can expire.

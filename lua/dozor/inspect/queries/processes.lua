@@ -79,7 +79,7 @@ local function sample()
 end
 
 --- Adds each external program's memory or CPU time to the score of the dozor process that runs the program.
---- Also appends up to `limit` such processes that are not in `list` yet.
+--- If some of these dozor processes are not in `list` yet, appends up to `limit` of them to `list`.
 ---@param scores table<dozor.Pid, number>
 local function add_programs(list, scores, limit)
   for _, info in ipairs(list) do

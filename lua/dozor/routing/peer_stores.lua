@@ -32,7 +32,8 @@ M.PATIENCE_MS = 1000 -- how long a reply may wait for a frozen peer, or for the 
 --- The nodes that used PostgreSQL when they last connected. They are remembered because a lost peer cannot be
 --- asked.
 M.postgres_peers = {} ---@type table<string, true>
--- True once this node has told some node that this node's file is the home (durable/home.lua).
+-- True once this node has told some node that this node's SQLite file is the *home*, the store on which
+-- durable children may start (durable/home.lua).
 M.is_file_in_use = false
 
 ---@return string[] nodes
@@ -49,7 +50,8 @@ local function call_facts(node, question)
   return process.call(pid --[[@as dozor.Pid]], question, "infinity")
 end
 
---- Returns a peer's answer, or nil if the peer is lost or cannot answer now.
+--- Sends `question` to "@file_facts" on the peer `node`. Returns the answer, or nil if the peer is lost or
+--- cannot answer now.
 ---@param node string
 ---@param question dozor.routing.FileQuestion
 ---@return dozor.store.FileFacts?
@@ -58,8 +60,8 @@ function M.facts_of(node, question)
   return ok and facts or nil
 end
 
---- Notes that `node` has the file. If another node is already noted as having the file, that note is replaced
---- only if the other node has lost the file or left the config.
+--- Notes that `node` has the cluster's SQLite file. If a different node was noted earlier, `node` replaces it
+--- only if the earlier node has lost the file or is no longer in the config.
 ---@param node string
 function M.note_holder(node)
   local noted = one_file.holders()[1]
@@ -107,7 +109,8 @@ local function own_facts(question)
   if question.creator and not one_file.is_here() then one_file.note_asker(question.creator) end
 
   -- When this node creates the file, `is_creating` turns false only after `is_here` has turned true. Read
-  -- `is_creating` first, so that at least one of the two is seen to be true.
+  -- `is_creating` first. In the opposite order, both reads could return false if the creation finished
+  -- between them.
   local is_creating = one_file.is_creating()
   if one_file.is_here() then
     return { has_file = true, is_user = question.user and M.uses_own_file(question.user) }
@@ -144,9 +147,10 @@ end
 
 local function has_file() return one_file.APPLIES and one_file.is_here() end
 
---- If this node has the SQLite file, tells the peer so. Also notes whether the peer uses PostgreSQL. Such a
---- peer would start any child, even one whose state is in the file. If the file is in use, this node
---- therefore takes a lease in the file, which keeps that peer from getting a lease.
+--- If this node has the SQLite file, tells the peer so. Also notes whether the peer uses PostgreSQL. A peer
+--- on PostgreSQL would start any child, even one whose state is in the SQLite file. If the peer uses
+--- PostgreSQL and `is_file_in_use` is true, this node therefore takes a lease in the file, which keeps the
+--- peer from getting a lease.
 local function greet(node)
   local facts =
     M.facts_of(node, has_file() and { holder = core.node(), store_id = one_file.store_id() } or {})
@@ -166,7 +170,7 @@ end
 ---@return boolean?
 function M.is_announced() return runtime_settings.get "is_file_announced" end
 
---- Greets each connected peer, and waits for at most PATIENCE_MS.
+--- Calls `greet` for all connected peers concurrently, and waits at most PATIENCE_MS for the calls to finish.
 function M.greet_all()
   local is_news = has_file()
   tasks.each(M.connected_peers(), greet, nil, M.PATIENCE_MS)

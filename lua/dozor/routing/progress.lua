@@ -10,7 +10,7 @@ local M = {}
 ---@field position? number
 ---@field moved_at? number the time of `core.now` at which `position` was first seen
 
---- Notes the reader's position, and returns for how many milliseconds that position has not changed.
+--- Notes the reader's position, and returns the number of milliseconds since the position last changed.
 ---@param progress dozor.routing.Progress
 ---@param position number any count that changes when the reader takes something
 ---@return number
@@ -21,8 +21,8 @@ local function idle_ms(progress, position)
   return core.now() - progress.moved_at
 end
 
---- Notes the reader's position. Returns true if the reader has taken nothing for `core.stuck_ms`, plus any
---- `allowance_ms`.
+--- Notes the reader's position. Returns true if the reader has taken nothing from the queue for at least
+--- `core.stuck_ms + allowance_ms`. `allowance_ms` defaults to 0.
 ---@param progress dozor.routing.Progress
 ---@param position number
 ---@param allowance_ms? number

@@ -346,8 +346,8 @@ local function call_each(shared, code, value)
 end
 
 --- Returns the children that are pending because no node has room for them, or because no node has the
---- attributes that the child or its tree requires. These children are in no share yet, so this function asks
---- the coordinators that are trying to start them.
+--- attributes that the child or its tree requires. No share (one node's part of the supervisor) has these
+--- children yet, so this function asks the coordinators that are trying to start them.
 ---@return table<string, dozor.ChildRecord> by_id
 ---@return dozor.ChildRecord[] list for a tree, in start order
 function M.pending_children(shared)

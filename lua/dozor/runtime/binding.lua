@@ -10,7 +10,7 @@ local sources = require "dozor.runtime.release.sources"
 
 local M = {}
 
---- The stubs with which a test has replaced C behaviours, by the behaviour's name.
+--- Maps the name of each C behaviour that a test has replaced to the stub that replaces it.
 M.c_stubs = {} ---@type table<string, table>
 
 local function takes_from(behavior)

@@ -36,14 +36,14 @@ function M.as_refusal(err)
   return util.merge({ message = (code:gsub("_", " ")) }, err)
 end
 
---- Whether a placement has failed because no node matches the child's `where`, or because no node has room
---- for the child. Such a child is pending.
+--- True if `cause` says that a child could not be placed on a node, because no node matches the child's
+--- `where` or has room for the child. Such a child is pending.
 ---@param cause any
 ---@return boolean
 function M.is_unmatched(cause) return type(cause) == "table" and cause.unmatched == true end
 
---- Returns the child's weight if `cause` says that a placement has failed for lack of room, and otherwise
---- nil.
+--- If `cause` says that a child could not be placed because no node has room, returns the child's weight.
+--- Otherwise, returns nil.
 ---@param cause any
 ---@return integer?
 function M.unplaced_weight(cause)

@@ -30,7 +30,8 @@ end
 --- The coroutines that may be loading a file. An entry remains after the load has ended or failed, so
 --- `innermost` confirms it by searching the stack.
 local may_be_loading = setmetatable({}, { __mode = "k" })
--- The number of loads that are running or have failed. While it is 0, `innermost` returns at once.
+-- The number of loads that are running or have failed. While this number is 0, no file is being loaded, so
+-- `innermost` returns nil without searching the stack.
 local unfinished = 0
 
 local function run_file(fn, name)

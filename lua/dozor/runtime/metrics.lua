@@ -54,8 +54,8 @@ local function key_of(metric, labels)
   local names = metric.labels
   if labels == nil and not names[1] then return "" end
 
-  -- The loop in `check_labels` would end LuaJIT's trace, so the check is skipped if `labels` contains only
-  -- the metric's first label.
+  -- Skip `check_labels` if `labels` contains only the metric's first label, which is known to be valid. The
+  -- loop in `check_labels` would end LuaJIT's trace.
   local name = type(labels) == "table" and next(labels)
   if name ~= names[1] or next(labels, name) ~= nil then check_labels(metric, labels) end
 
@@ -100,8 +100,8 @@ end
 
 function Gauge:set(value, labels)
   check_finite("value", value)
-  -- The top level of a file runs in whichever child first needs the file. A value that is set there does not
-  -- describe that child, so the series must not be removed when that child ends.
+  -- The top-level code of a Lua file runs in whichever child first needs the file. If that code sets a gauge,
+  -- the value does not describe the child, so the gauge's series must not be removed when the child ends.
   update(self, labels, SET, value, self.labels[1] ~= nil and not loading.is_in_file())
 end
 

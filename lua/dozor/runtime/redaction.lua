@@ -63,7 +63,8 @@ local function copy_table(redaction, value, within, depth)
 
     redaction.room = redaction.room - key_bytes - ITEM_BYTES
     if key == "body" and is_opaque_body(value) then item = ("<%d bytes>"):format(#item) end
-    -- A request's `raw_query` contains the secrets that are redacted from its `query`.
+    -- An HTTP request's `raw_query` is the unparsed form of its `query`, and contains the same secrets.
+    -- Redact all of `raw_query`.
     if key == "raw_query" and rawget(value, "query") then item = SECRET end
     copy[key] = copy_field(redaction, key, item, within, depth + 1)
   end

@@ -75,13 +75,13 @@ function M.hidden(what, args, opts)
   return (M.start(what, args, opts, opts.timeout_ms or 5000, true))
 end
 
---- `helpers` starts processes in batches of this size, and waits after each batch. That limits the number of
---- processes that exist but have not run yet.
+--- The function `helpers` starts processes in batches of this size, and waits after each batch. Waiting
+--- limits the number of processes that exist but have not run yet.
 local HELPERS_AT_ONCE = 64
 
---- Runs `fn` in `count` internal processes on this worker, and returns their pids. This function waits only
---- for the last process of each batch to start. If memory runs out, the batch's other processes can therefore
---- end without having run `fn`.
+--- Starts `count` internal processes on this worker, each of which runs `fn`, and returns their pids. In each
+--- batch, this function waits only until the last process has started. If memory runs out, the batch's other
+--- processes can therefore end without having run `fn`.
 ---@param fn function
 ---@param count integer
 ---@return dozor.Pid[]

@@ -1,5 +1,5 @@
---- durable_options.lua - checks the options of a behaviour that concern its saved state, and the names of the
---- fields in its indexes and queries.
+--- durable_options.lua - checks the options that control how a behaviour's state is saved. Also checks the
+--- field names that indexes and queries use.
 
 local behaviors = require "dozor.runtime.behaviors"
 local check = require "dozor.check"
@@ -34,7 +34,8 @@ function M.parse_field(argument, name)
   return util.words(name, "[^.]+")
 end
 
---- Raises `bad_argument` for a field of a query or an index that is not among the saved fields.
+--- Raises `bad_argument`. The error says that a query or an index names `field`, which is not in `saved`, the
+--- list of the state's saved fields.
 ---@param argument string
 ---@param field string the first component of the field's name
 ---@param saved string[]
@@ -67,7 +68,7 @@ end
 
 local HISTORY_OPTIONS = { "keep_ms", "except", "redact" }
 
---- Checks the option `history` of a behaviour. Raises `bad_argument`.
+--- Raises `bad_argument` if `options`, the value of a behaviour's option `history`, is invalid.
 ---@param argument string
 ---@param options any
 function M.check_history(argument, options)
@@ -103,7 +104,7 @@ end
 
 --- Checks the fields of a behaviour that concern its saved state, and raises `bad_argument` if one is
 --- invalid. Also makes the names in `history.redact` known to every worker, so that the dashboard can redact
---- those fields.
+--- the fields with those names.
 ---@param what string names the behaviour in the message
 ---@param behavior table
 function M.check(what, behavior)

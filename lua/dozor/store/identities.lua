@@ -19,7 +19,7 @@ local metatable_of, is_custom = debug.getmetatable, metatables.is_custom
 
 ---@class dozor.store.Identities
 ---@field digest integer the digest of the data that this table describes. An older version of dozor may
----   change the data but keep this table
+---   change the data without updating this table, in which case the digest no longer matches
 ---@field classes dozor.store.Class[]
 ---@field self_indexed? (integer[]|false)[] the note from self_index.lua for each entry of `classes`. Another
 ---   process may change a note at any time by running a constructor, so a difference in this field does not
@@ -29,8 +29,9 @@ local metatable_of, is_custom = debug.getmetatable, metatables.is_custom
 --- The class of each metatable that stands in for a missing or a protected one. The next save keeps it.
 local stand_ins = setmetatable({}, { __mode = "k" })
 
---- Maps each metatable in `stand_ins` to its note, which says which metatables in its chain were their own
---- `__index` (self_index.lua). The next save writes the note back unchanged.
+--- Maps each metatable in `stand_ins` to the note that was loaded with the state. A note says which
+--- metatables in an inheritance chain were their own `__index` (self_index.lua). The next save writes the
+--- note back unchanged.
 local stand_in_notes = setmetatable({}, { __mode = "k" })
 
 -- --------------------------------------------------------------------------------------------------- walk --

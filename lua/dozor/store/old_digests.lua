@@ -1,9 +1,10 @@
 --- old_digests.lua - recognises digests that were saved by dozor 1.2.0 or earlier, for values that contain
 --- pids or refs.
 ---
---- Those versions hashed a pid or a ref as a plain string if the node did not know the host that is named in
---- that pid or ref. The store does not say which hosts the node knew, so this module tries the possible sets
---- of hosts. Call this module only after the usual digest has not matched.
+--- Each pid or ref names a host. dozor 1.2.0 and earlier hashed a pid or a ref as a plain string if the
+--- saving node did not know that host. The store does not say which hosts the node knew, so this module
+--- searches the possible sets of known hosts. Call this module only if the saved digest differs from the
+--- digest that the current version computes.
 
 local core = require "dozor.core"
 local util = require "dozor.runtime.util"
@@ -14,8 +15,8 @@ local MAX_SETS = 512 -- enough for all subsets of 9 hosts, or for all subsets of
 
 -- A search hashes the value once for each set of hosts that it tries. These limits bound the total bytes that
 -- one search hashes. For a state of up to 128 KiB, all MAX_SETS sets are tried; for a state of 1 MiB, only 64
--- are. The limit for a message is lower, because a client can cause that search at will, by repeatedly
--- sending a message that conflicts with a request id.
+-- are. The limit for a message is lower, because a client can start a search at will: it only has to reuse a
+-- request id with a different message.
 local STATE_SEARCH_BYTES, MESSAGE_SEARCH_BYTES = 64 * 1024 * 1024, 2 * 1024 * 1024
 local BYTES_PER_VALUE = 4
 
@@ -47,8 +48,8 @@ end
 local function smallest_sets(hosts, limit)
   local sets, last_indexes = { "" }, { 0 }
 
-  -- Each set is extended in turn with each host that follows the set's last host in `hosts`. The loop also
-  -- visits the sets that it appends.
+  -- For each set, append every set that can be formed by adding one host that comes later in `hosts` than the
+  -- set's last host. The loop also visits the appended sets.
   for at, set in ipairs(sets) do
     for i = last_indexes[at] + 1, #hosts do
       if #sets >= limit then return sets end
@@ -59,7 +60,8 @@ local function smallest_sets(hosts, limit)
   return sets
 end
 
---- Whether the value has a pid or a ref. Any other value has the same digest in every version.
+--- True if `value` contains a pid or a ref. A value without pids and refs has the same digest in every
+--- version of dozor.
 ---@param value any
 ---@return boolean
 function M.may_differ(value)
@@ -81,8 +83,8 @@ function M.matches(digest, value, digest_of)
   local search_bytes = digest_of and STATE_SEARCH_BYTES or MESSAGE_SEARCH_BYTES
   digest_of = digest_of or function(known_hosts) return core.digest(value, false, known_hosts) end
 
-  -- First try the hosts that this node knows, because during a rolling update the older node usually knew the
-  -- same hosts.
+  -- First try the set of hosts that this node knows. During a rolling update, the node that saved the digest
+  -- usually knew the same hosts.
   if digest_of(true) == digest then return true end
 
   local limit = math.min(MAX_SETS, search_bytes / bytes)

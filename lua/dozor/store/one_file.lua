@@ -1,15 +1,19 @@
 --- one_file.lua - the rules that give a cluster of `dozor up` at most one SQLite file. A node opens the file
---- in its folder in only two cases. Either the file has records and is not a copy of another machine's file,
---- or all the other nodes that this node knows have agreed that it may. Nodes that run in a folder without
---- the cluster's file never open a store. routing/file_creation.lua carries the questions between the nodes.
+--- in its folder in only two cases:
+---   - The file has records, and is not a copy of another machine's file.
+---   - All the other nodes that this node knows have agreed that this node may open the file.
+--- Nodes that run in a folder without the cluster's file never open a store. routing/file_creation.lua asks
+--- the other nodes for their agreement.
 ---
 --- A folder remembers what it knows in notes beside NAME.db:
 ---   NAME.db.here       says that the file is the cluster's, even if the file is empty or does not exist yet.
 ---                      The note also has a line "by NODE" for each node that has opened the file, and a
 ---                      line "as INODE BIRTH_TIME" that identifies the file.
----   NAME.db.elsewhere  lists the node that was seen to have the file, then the other nodes of its folder.
+---   NAME.db.elsewhere  lists the node that was seen to have the file, then the other nodes that run in that
+---                      node's folder.
 ---   NAME.db.asked      lists the nodes that have asked to create the file. Such a node may have created it
----                      and crashed before telling anybody, so no file is created until they have answered.
+---                      and crashed before telling anybody, so no file is created until all the listed nodes
+---                      have answered.
 ---
 --- Functions that read or write a note wait while the node has no free descriptor.
 
@@ -154,10 +158,10 @@ local function identity_line()
   return stat and ("as %.0f %d.%09d\n"):format(stat.ino, stat.birthtime.sec, stat.birthtime.nsec)
 end
 
---- True if the file may be an outdated copy of another machine's file. The file counts as a copy if every
---- "by" line of `note` names a known node on another machine, and nothing shows that those nodes opened this
---- very file. This node then asks its peers for the cluster's file, as if it had no file. Raises `overloaded`
---- if no descriptor is free.
+--- True if this node's SQLite file may be an outdated copy of another machine's file. The file counts as a
+--- copy if every "by" line of `note` names a known node on another machine, and nothing shows that those
+--- nodes opened this very file. A node whose file counts as a copy asks its peers for the cluster's file, as
+--- if it had no file. Raises `overloaded` if no descriptor is free.
 ---@param note string the text of NAME.db.here
 local function may_be_copy(note)
   local identity = identity_line()
@@ -168,8 +172,8 @@ local function may_be_copy(note)
     if host_of(node) == host_of(layout().id) or not M.is_known(node) then return false end
 
     -- Some shared file systems give each machine its own inode numbers, so a different identity line does not
-    -- prove that the file is a copy. The file is not a copy if `node` is in the list of the nodes that have
-    -- opened this very file.
+    -- prove that the file is a copy. The file is not a copy if `node` is in the file's list of the nodes that
+    -- have opened it (sqlite/users.lua).
     local is_user, err = users.includes(path_of "", node)
     descriptors.check(err)
     if is_user then return false end
@@ -224,8 +228,9 @@ function M.store_id()
   return (require("dozor.store.sqlite.engine").read_file(path_of "", core.store_prefix, read_id))
 end
 
---- Notes that the file exists, so that a deleted file is not created again. Also notes this node's id and the
---- file's identity line, so that another machine can recognise a copy.
+--- Records in NAME.db.here that the SQLite file has been opened, so that no new file is created if this one
+--- is deleted. Also records this node's id and the file's identity line there, so that another machine can
+--- recognise a copy.
 function M.note_opened()
   local old = M.APPLIES and patiently(read, ".here")
   if not old then return end

@@ -7,8 +7,9 @@
 --- have no `__index` on purpose.
 ---
 --- To look up a missing field, Lua follows a chain of metatables. The object's own metatable is at depth 1 in
---- that chain, and the metatable of the object's class is at depth 2. A *note* lists the depths of the
---- metatables that were their own `__index`.
+--- that chain. If that metatable's `__index` is a table (the object's class), the metatable of that table is
+--- at depth 2, and so on. A *note* lists the depths of the metatables that were their own `__index` when the
+--- object was saved.
 
 local M = {}
 

@@ -142,10 +142,11 @@ local function replace_leases(records, old, new)
   end
 end
 
---- Opens the host's view of the store, which the host's agents share. The store's file is a log of the
---- batches that change records, and every host replays that log. Each entry also has the leases at the time
---- of the batch, and the range of fencing tokens that the writing host has reserved (sqlite/engine.lua). The
---- log is flushed only when SQLite would flush, so a power cut can lose claims and releases.
+--- Opens the host's view of the store. All agents of the host share this view. The store's file is a log with
+--- one entry for each batch of operations that changes records, and every host replays that log. Each entry
+--- also has the leases at the time of the batch, and the range of fencing tokens that the writing host has
+--- reserved (sqlite/engine.lua). The log is flushed only when SQLite would flush, so a power cut can lose
+--- claims and releases.
 local function open_database()
   local records, leases, check = sqlite.open_in_memory("simulated", core.store_flush), {}, queue_check.new()
   local token, reserve_end -- this host's reserve; see sqlite/engine.lua

@@ -28,8 +28,9 @@ local CANNOT_WAIT = "a call of a stub waits for the test, which is not possible 
 
 local function pack(...) return { n = select("#", ...), ... } end
 
---- Describes a value for another Lua state. Plain data is copied. Any other value is represented by its index
---- in `held`.
+--- Describes a value from the test's Lua state, in a form that can be sent to another Lua state. Plain data
+--- is copied. A function, or a table that contains functions, stays in the test's list `held`, and is
+--- represented by its index there.
 ---@class dozor.testing.Shape
 ---@field value? any a value without functions
 ---@field fn? integer the index of a function
@@ -79,8 +80,8 @@ local function export(value, numbers)
 end
 
 --- Wraps a stub's `init`. The wrapper stores the state in `held`, and returns the state's index in `held`. If
---- the wrapper returned the state itself, the process would get a copy, and the changes that the other
---- callbacks make would be lost.
+--- the wrapper returned the state itself, the process would get a copy, and the changes that the stub's other
+--- callbacks make to the state would be lost.
 local function holding_state(init)
   return function(...)
     local state = init(...)
@@ -226,8 +227,9 @@ local function replace_behavior(name)
 end
 
 --- Replaces a whole C behaviour with a stub, even if the behaviour's plug-in is loaded later. Each process of
---- the behaviour holds only a proxy for its state. When the process passes that proxy to one of the stub's
---- callbacks, the callback receives the real state, which the stub's `init` has returned.
+--- the behaviour holds only a proxy for its state. The real state, which the stub's `init` has returned,
+--- stays in the test's Lua state. When the process passes the proxy to one of the stub's callbacks, the
+--- callback receives the real state.
 local function replace_c_behavior(name, init)
   local function set(stub)
     binding.c_stubs[name] = stub

@@ -305,8 +305,8 @@ local function read_history(definition, history)
   definition.redact = history.redact
 end
 
---- Checks the indexes against the rules that are specific to workflows. store/durable_options.lua checks
---- everything else about them.
+--- Raises `bad_argument` if an index names a field "workflow.NAME" that a workflow's status does not have.
+--- store/durable_options.lua checks everything else about the indexes.
 local function check_indexes(indexes)
   if type(indexes) ~= "table" then return end
   for _, names in pairs(indexes) do

@@ -449,10 +449,11 @@ local function unknown_step(journal, name)
   }
 end
 
---- Returns the error for a retry that needs the option `signals` but lacks it. The option is needed if the
---- steps to be repeated took signals in the failed run. It has no default, because the right choice depends
---- on the signal. For example, the new run must receive a payment again, but an approval may have been meant
---- only for the failed run's results.
+--- Returns the error for a retry that needs the option `signals` but lacks it. The option says whether the
+--- new run gets the signals that the steps to be repeated took in the failed run, and is needed if there are
+--- any such signals. The option has no default, because the right choice depends on the signal. For example,
+--- the new run must receive a payment signal again, but an approval may have been meant only for the failed
+--- run's results.
 local function undecided_signals(name, taken)
   local others = taken[2] and (" and %d more"):format(#taken - 1) or ""
   local text = "a retry from the step '%s' would discard the signal '%s'%s, which the failed run has taken; "
@@ -488,7 +489,8 @@ function M.rerun(turn, old, request)
     return { code = "too_large", message = text:format(name) }
   end
 
-  -- The signals that the failed run has taken rejoin the waiting signals, in their original order of arrival.
+  -- Put the signals in `taken` back among the waiting signals, in their original order of arrival, so that
+  -- the repeated steps can take them again.
   util.append(old.waiting, taken)
   table.sort(old.waiting, function(a, b) return a.number < b.number end)
 

@@ -87,9 +87,9 @@ function M.is_partial_batch(step)
   return items and items.done > 0 and items.done < items.total or false
 end
 
---- Returns the run's last step if that step has this name and `is_partial_batch` is true for it. A retry from
---- that step keeps the results of the children that have succeeded, because there is no later step that could
---- have undone their work.
+--- Returns the run's last step if that step is called `name` and `is_partial_batch` is true for it. A retry
+--- from that step keeps the results of the children that have succeeded. Keeping them is safe only for the
+--- last step, because a later step could have undone the children's work.
 ---@param name string
 ---@return dozor.workflow.Row?
 function Journal:partial_batch(name)

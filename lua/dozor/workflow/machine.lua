@@ -62,9 +62,10 @@ function M.new(now)
   return { dozor_run = run }
 end
 
---- A workflow can receive messages before it is started. Returns the time at which such a workflow is
---- deleted, with its messages. Like a finished workflow, it is kept for the longer of two periods: the
---- current `keep_ms`, and the `keep_ms` that applied when its last message came.
+--- A workflow can receive messages before it is started. Returns the time at which the workflow and its
+--- messages are deleted if the workflow is still not started. Like a finished workflow, an unstarted workflow
+--- is kept for the longer of two periods: the current `keep_ms`, and the `keep_ms` that applied when its last
+--- message came.
 ---@param run dozor.workflow.Run
 ---@param keep_ms? number nil keeps the workflow
 ---@return number
@@ -74,9 +75,9 @@ function M.unstarted_until(run, keep_ms)
   return math.max(forget_at, early_at + (keep_ms or math.huge))
 end
 
---- Called for each message. If the workflow has not been started, restarts the period for which the workflow
---- is kept. Without `keep_ms`, `forget_at` is set to infinity rather than nil, because a node of dozor 1.2
---- would treat nil as a time that has passed.
+--- Called when a signal, a cancellation or a pause is recorded. If the workflow has not been started,
+--- restarts the period after which the workflow is deleted. If the definition has no `keep_ms`, `forget_at`
+--- is set to infinity rather than nil, because a node of dozor 1.2 would treat nil as a time that has passed.
 local function keep_for_start(decision)
   if decision.workflow.status then return end
   decision.run.early_at = decision.now
@@ -259,8 +260,8 @@ local function renumbered(run, waiting, number)
 end
 
 --- Continues a failed workflow in a new run, in which the repeated steps get new idempotency keys. A
---- cancellation stays in effect. If the step that raised the cancellation is repeated, that step raises it
---- again.
+--- cancellation of the workflow stays in effect. If the step that raised the cancellation error is repeated,
+--- that step raises the error again.
 ---@param decision dozor.workflow.Decision
 ---@param old dozor.workflow.Journal the failed run's journal, whose waiting signals may be changed
 ---@param rows dozor.workflow.Row[] the rows that the new run keeps
@@ -291,9 +292,10 @@ function M.begin_rerun(decision, old, rows, request)
   end
   append(decision, { type = "retry", from = request.name, signals = request.signals })
 
-  -- If the retried step ran a list of children and only some of them succeeded, their results are kept. The
-  -- step is then opened here with the hash of its old arguments, which forces the replay to ask for the same
-  -- list. Otherwise, a changed list would get results that were computed for other inputs.
+  -- If the retried step ran a list of children and only some of them succeeded, the results of the successful
+  -- children are kept. The code below then makes that step the current step, with the hash of its old
+  -- arguments, so the replay must pass the same list. Otherwise, a changed list would get results that were
+  -- computed for other inputs.
   local batch = old:partial_batch(assert(request.name))
   if not batch then return end
   run.step, workflow.step = steps.new(batch, decision.now), batch.name

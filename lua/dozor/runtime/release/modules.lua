@@ -366,9 +366,9 @@ local function observe_ffi()
   local own_globals = debug.getfenv(observe_ffi)
 
   function ffi.cdef(text, ...)
-    -- User code may have taken the FFI from `package.loaded` without calling `require`, and foreign code may
-    -- have thread-local state. The worker is therefore pinned to its OS thread here too, unless the caller is
-    -- one of dozor's own modules.
+    -- Foreign code may have thread-local state, so `require "ffi"` pins the worker to its OS thread. User
+    -- code can bypass `require` by taking the FFI from `package.loaded`, so `ffi.cdef` pins the worker too,
+    -- unless the caller is one of dozor's own modules.
     local caller = debug.getinfo(2, "f")
     if not caller or debug.getfenv(caller.func) ~= own_globals then core.pin_worker() end
 
@@ -494,8 +494,8 @@ local function hide_environments()
 end
 ---@diagnostic enable: duplicate-set-field
 
---- Returns a searcher that pins the worker to its OS thread when `searcher` finds a C module. `require`
---- cannot detect a C module itself, because another searcher may have wrapped the module's loader in a Lua
+--- Wraps `searcher`, so that the worker is pinned to its OS thread when `searcher` finds a C module.
+--- `require` cannot do this check, because another searcher may have wrapped the C module's loader in a Lua
 --- function.
 local function pinning(searcher)
   return function(name)
@@ -533,8 +533,8 @@ function M.install(standard_require)
   observe_files()
   hide_environments()
 
-  -- The FFI can call foreign code that has thread-local state, so requiring it pins the worker. dozor's own
-  -- modules call no such code, and get a `require` that does not pin.
+  -- The FFI can call foreign code that has thread-local state, so `require "ffi"` pins the worker to its OS
+  -- thread. dozor's own modules call no such code, so they get a `require` that does not pin the worker.
   rawset(getfenv(1), "require", function(name) return require_by(nil, name) end)
   return function(name)
     if name == "ffi" then core.pin_worker() end

@@ -1,4 +1,5 @@
---- file_lock.lua - flock(2) and its operations. Both the agent and the workers load this module.
+--- file_lock.lua - a binding of flock(2), and the constants for its `operation` argument. Both the store's
+--- agent process (store/agent.lua) and the host's workers load this module.
 
 local ffi = require "ffi"
 

@@ -12,14 +12,14 @@ local M = {}
 
 ---@class dozor.store.Dialect
 ---@field columns fun(field: string[]): string, string the two expressions of a field
----@field plain_value fun(field: string[]): string a cheaper form of the second expression of `columns`, which
----   cannot use an index. The two are equal for the types in `plain_types`. For a value of any other type,
----   this form gives either the value's JSON text or something that is not a string
+---@field plain_value fun(field: string[]): string a cheaper form of the second expression of `columns`. This
+---   form cannot use an index. Both forms give the same result for the types in `plain_types`. For a value of
+---   any other type, this form gives either the value's JSON text or something that is not a string
 ---@field plain_types table<string, true>
 ---@field may_contain? fun(text: string): string? a cheap SQL test that is true for every state that contains
 ---   the string `text`, and may also be true for other states
----@field position fun(value: any): string, string the values of the two expressions of `columns` for a scalar
----   or nil, as SQL constants
+---@field position fun(value: any): string, string returns, as SQL constants, what the two expressions of
+---   `columns` give for a field that equals `value`. `value` is a scalar or nil
 ---@field bytes fun(hex: string): string a literal
 ---@field has_no_slash fun(from: integer): string true if the key has no "/" from that byte on
 ---@field key string the key in the condition of a partial index
@@ -116,8 +116,8 @@ local function has_state(dialect)
   return ("nullif(header, '%s') IS NOT NULL"):format(dialect.build)
 end
 
---- Returns the SQL terms that select a supervisor's children. The supervisor's partial indexes have these
---- terms as their WHERE clause, so every query must repeat the terms to use those indexes.
+--- Returns the SQL terms that select a supervisor's children. These terms are the WHERE clause of the
+--- supervisor's partial indexes, so a query can use those indexes only if it contains the same terms.
 local function children_of(dialect, supervisor)
   local range = key_range(dialect, dialect.key, supervisor)
   return { range, dialect.has_no_slash(#supervisor + 2), has_state(dialect) }
@@ -190,15 +190,16 @@ local function condition_sql(dialect, condition)
   return ("%s > %s AND %s < %s AND %s %s %s"):format(first, below, first, above, first, operator, a)
 end
 
---- Returns a test that rejects most states without parsing them, or nil if the condition has no such test.
+--- Returns a cheap SQL test that rules out most states that do not match `condition`, without parsing their
+--- JSON. Returns nil if the condition has no such test.
 local function quick_test(dialect, condition)
   local value = condition.values[1]
   local needs_string = condition.operator == "=" and type(value) == "string"
   return needs_string and condition.is_unindexed and dialect.may_contain and dialect.may_contain(value) or nil
 end
 
---- Returns the conditions of a query as SQL. SQLite tests the terms in their order, so the terms from
---- `quick_test` come directly after the range of keys.
+--- Returns the conditions of a query as a list of SQL terms. SQLite evaluates the terms in order, so the
+--- cheap terms from `quick_test` are placed directly after the first term, which selects the range of keys.
 local function conditions_of(dialect, query)
   local terms = children_of(dialect, query.supervisor)
   if dialect.key ~= "key" and not query.order_by then

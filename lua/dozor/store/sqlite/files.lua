@@ -68,7 +68,7 @@ end
 
 local function directory_of(path) return path:match "^(.+)/" or path:match "^/" or "." end
 
---- Flushes a directory, unless its file system cannot do that.
+--- Flushes a directory to the disk. Does nothing if the file system does not support fsync on directories.
 local function flush_directory(path)
   local fd = open(path, "r")
   local ok, err, code = luv.fs_fsync(fd)

@@ -39,9 +39,9 @@ local M = {}
 
 local is_only_user = false
 
---- Declares that no other thread or code of this OS process uses SQLite, so that SQLite can skip the lock and
---- the update of its statistics that each allocation otherwise needs. Call this function before `load`. Never
---- call it in a host, because users' code there may have loaded the library too.
+--- Declares that no other thread or code of this OS process uses SQLite. SQLite can then allocate memory
+--- without taking a lock or updating its memory statistics. Call this function before `load`. Never call it
+--- in a dozor host, because users' code in the host may have loaded SQLite too.
 function M.set_only_user() is_only_user = true end
 
 local function fail(message) error({ message = message, fatal = true }, 0) end

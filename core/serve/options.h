@@ -1,7 +1,7 @@
 /* options.h - the options of a listener, shared with its connections.
  * Owns:    the strings and terms in the options.
  * Threads: any; reference-counted. Immutable once the listener is running, except for `unsent`, `input`,
- *          `logged_s`, `chunks` and the contents of `tls`.
+ *          `logged_s`, `chunks`, `read_from`, `receivers` and the contents of `tls`.
  * Fails:   ERR_FORMAT, ERR_NOMEM. */
 #ifndef SERVE_OPTIONS_H
 #define SERVE_OPTIONS_H

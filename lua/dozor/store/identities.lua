@@ -21,9 +21,9 @@ local metatable_of, is_custom = debug.getmetatable, metatables.is_custom
 ---@field digest integer the digest of the data that this table describes. An older version of dozor may
 ---   change the data without updating this table, in which case the digest no longer matches
 ---@field classes dozor.store.Class[]
----@field self_indexed? (integer[]|false)[] the note from self_index.lua for each entry of `classes`. Another
----   process may change a note at any time by running a constructor, so a difference in this field does not
----   count as a change of the state
+---@field self_indexed? (integer[]|false)[] for each entry of `classes`, a *note* of which metatables in its
+---   chain are their own `__index` (self_index.lua). Another process may set an `__index` at any time, by
+---   running a constructor, so a difference in this field does not count as a change of the state
 ---@field marks integer[] pairs of a position and an index of `classes`, or minus the table's first position
 
 --- The class of each metatable that stands in for a missing or a protected one. The next save keeps it.

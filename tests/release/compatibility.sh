@@ -7,7 +7,7 @@
 # needs the tools of `scripts/setup --all`, and root for a network namespace.
 # An argument such as `-R spec/meta` replaces the selection of old tests.
 # The old files are used unchanged, with two kinds of exception. compatibility.txt lists the test cases that are expected to fail,
-# and compatibility-RELEASE.patch, if it exists, repairs cases that are unreliable on the old release itself.
+# and compatibility-RELEASE.patch, if it exists, repairs cases that are unreliable, or that disturb the next case when they fail.
 set -euo pipefail
 here="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 source "$here/debian_root.sh"

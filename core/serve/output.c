@@ -9,6 +9,11 @@
 #include "serve/connection_log.h"
 #include "serve/timeouts.h"
 
+/* The release archive is built with the headers of Linux 4.18, which lack this option. */
+#ifndef SO_BUF_LOCK
+#define SO_BUF_LOCK 72
+#endif
+
 /* The maximum number of bytes that one turn sends from a file. The limit bounds the time that the worker may
  * wait for the disk. */
 static constexpr size_t FILE_TURN_BYTES = 1u << 20;

@@ -134,7 +134,7 @@ local function strategy_runs_once(w, strategy)
     w:equal(table.concat(starts), "123456" .. "3456", "the suffix starts in order")
   end
   expect_events(w, a, "node_failure_detected", 1)
-  w:equal(a:events("node_failure_detected")[1].affected_children, { "3", "6" })
+  w:equal(a:awaited_events("node_failure_detected")[1].affected_children, { "3", "6" })
   expect_events(w, a, "child_migrated", 2)
 end
 

@@ -405,6 +405,13 @@ function Node:events(type, child)
   return self:run("return seen(...)", type, child)
 end
 
+--- Like `events`, but first waits until there is one. A child runs before its supervisor has learned of the start, and an event reaches
+--- its subscriber later still.
+function Node:awaited_events(type, child)
+  self.world:wait_until(function() return self:events(type, child)[1] end, ("%s at %s"):format(type, self.name))
+  return self:events(type, child)
+end
+
 function Node:kill()
   uv.kill(self.os_pid, "sigkill")
   self.killed_at = dozor.now()

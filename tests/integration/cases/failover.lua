@@ -7,15 +7,6 @@ local function cluster(w, names)
   return w:cluster(names, { suspect_after_ms = 1800000, down_after_ms = 3600000 })
 end
 
---- Checks that the node has seen exactly `count` events of this type, after waiting for that many. Returns them.
-local function expect_events(w, node, type, count)
-  local what = ("%s has seen %d of %s"):format(node.name, count, type)
-  w:wait_until(function() return #node:events(type) >= count end, what)
-  local events = node:events(type)
-  w:equal(#events, count, what)
-  return events
-end
-
 local function lost_with_its_children(w)
   local a, b, c = cluster(w, { "a", "b", "c" })
   specs.start(a, specs.tree(9))
@@ -45,11 +36,11 @@ local function lost_with_its_children(w)
       w:equal(count, i, id .. " kept its state")
     end
   end
-  expect_events(w, a, "node_down", 1)
-  expect_events(w, b, "node_down", 1)
-  local failures = expect_events(w, a, "node_failure_detected", 1)
+  a:expect_events(1, "node_down")
+  b:expect_events(1, "node_down")
+  local failures = a:expect_events(1, "node_failure_detected")
   w:equal(failures[1].affected_children, { "c3", "c6", "c9" })
-  expect_events(w, a, "child_migrated", 3)
+  a:expect_events(3, "child_migrated")
   w:equal(#a:events("child_restarted"), 0, "child_restarted")
   local stats = a:run("return dozor.supervisor.stats(S.sup)")
   w:equal({ stats.total_restarts, stats.node_failure_restarts, stats.child_count }, { 3, 3, 9 })
@@ -67,7 +58,7 @@ local function temporary_ones_are_dropped(w)
   } }))
   c:kill()
   w:settled { "keeps", "moves", "moves too" }
-  local stopped = expect_events(w, a, "child_stopped", 1)
+  local stopped = a:expect_events(1, "child_stopped")
   w:equal({ stopped[1].child_id, stopped[1].reason }, { "gone", "node_down" })
   w:ok(a:run("return dozor.supervisor.child(S.sup, 'gone') == nil"), "its record is gone")
 end
@@ -99,9 +90,9 @@ local function two_at_once(w)
   c:kill()
   local after = w:settled(specs.labels(12))
   for _, found in pairs(after) do w:ok(found.node == "a" or found.node == "d", "placed on a survivor") end
-  expect_events(w, a, "node_down", 2)
-  expect_events(w, d, "node_down", 2)
-  expect_events(w, a, "node_failure_detected", 2)
+  a:expect_events(2, "node_down")
+  d:expect_events(2, "node_down")
+  a:expect_events(2, "node_failure_detected")
   w:ok(a:run("return dozor.supervisor.is_running(S.sup)"), "the supervisor is unharmed")
 end
 
@@ -133,9 +124,8 @@ local function strategy_runs_once(w, strategy)
     w:equal(table.concat(ends), "54", "survivors of the suffix stop in reverse order")
     w:equal(table.concat(starts), "123456" .. "3456", "the suffix starts in order")
   end
-  expect_events(w, a, "node_failure_detected", 1)
-  w:equal(a:awaited_events("node_failure_detected")[1].affected_children, { "3", "6" })
-  expect_events(w, a, "child_migrated", 2)
+  w:equal(a:expect_events(1, "node_failure_detected")[1].affected_children, { "3", "6" })
+  a:expect_events(2, "child_migrated")
 end
 
 local function named(name, strategy)
@@ -157,7 +147,7 @@ local function killed_during_a_start(w)
   w:equal(result.code, "noconnection")
   w:ok(a:run("return dozor.supervisor.child(S.sup, 'slow') == nil"), "no record is left")
   w:settled { "c1", "c2" }
-  expect_events(w, b, "node_down", 1)
+  b:expect_events(1, "node_down")
 end
 
 --- A node dies while its children are being stopped. `stop` still returns, and no child survives.
@@ -212,10 +202,10 @@ local function leaves_in_order(w, how)
     w:ok(found.node ~= "c", id .. " does not live on c")
     if before[id].node ~= "c" then w:equal(found.pid, before[id].pid, id .. " kept its process") end
   end
-  expect_events(w, a, "child_migrated", 3)
+  a:expect_events(3, "child_migrated")
   w:equal(#a:events("child_restarted"), 0)
-  w:equal(expect_events(w, a, "node_down", 1)[1].reason, "goodbye")
-  expect_events(w, b, "node_down", 1)
+  w:equal(a:expect_events(1, "node_down")[1].reason, "goodbye")
+  b:expect_events(1, "node_down")
   local ends = w:ledger(function(l) return l.what == "end" end)
   w:equal(#ends, 3, "terminate ran")
   for _, line in ipairs(ends) do

@@ -110,7 +110,7 @@ local function a_named_supervisor_on_both_sides(w)
   a:thaw()
   w:meshed { a, b, c }
   w:wait_until(function() return #a:events("supervisor_stopped") == 1 end, "the older supervisor stops")
-  w:equal(a:awaited_events("supervisor_stopped")[1].reason, "superseded")
+  w:equal(a:await_events(1, "supervisor_stopped")[1].reason, "superseded")
   local after = w:settled(specs.labels(6))
   for id in pairs(settled) do w:equal(after[id].pid, settled[id].pid, id .. " is the newer supervisor's") end
   for _, node in ipairs { a, b, c } do

@@ -36,7 +36,7 @@ local function inner_s_node_is_killed(w)
   w:equal(after.first.pid, before.first.pid, "the first child never noticed")
   for _, id in ipairs { "i1", "i2", "i3" } do w:ok(after[id].pid ~= before[id].pid, id .. " is fresh") end
   started_once_more(w, { "i1", "i2", "i3" })
-  w:equal(#a:awaited_events("child_migrated", "inner"), 1)
+  a:expect_events(1, "child_migrated", "inner")
   a:run("dozor.supervisor.stop(S.sup)")
   w:equal(w:live(), {}, "live after stop")
   w:ok(#c:events("node_down") == 1)

@@ -113,7 +113,7 @@ local function a_rival_never_met(w)
   local line = w:ledger(function(l) return l.what == "end" and l.pid == before.x.pid end)[1]
   w:equal(line.reason, "superseded")
   a:run("wait_until(function() return dozor.supervisor.child(S.sup, 'x').status == 'pending' end)")
-  w:equal(a:awaited_events("child_pending", "x")[1].cause, "superseded")
+  w:equal(a:await_events(1, "child_pending", "x")[1].cause, "superseded")
   w:ok(w:settled({ "x" }).x.pid ~= before.x.pid, "the newer copy, and no other")
   b:kill()
   a:run("wait_until(function() return dozor.supervisor.child(S.sup, 'x').status == 'running' end, 15000)")
@@ -121,7 +121,7 @@ local function a_rival_never_met(w)
   w:equal(after.x.node, "t", "it is back where it was")
   local record = a:run("return dozor.supervisor.child(S.sup, 'x')")
   w:equal({ record.status, record.pid }, { "running", after.x.pid })
-  w:equal(#a:awaited_events("child_restarted", "x"), 1)
+  a:expect_events(1, "child_restarted", "x")
   w:equal(a:run("return dozor.supervisor.stats(S.sup).total_restarts"), 0)
 end
 

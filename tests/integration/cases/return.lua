@@ -129,8 +129,8 @@ local function pinned_children_wait(w)
   w:equal(before.third.node, "c")
   c:kill()
   a:run("wait_until(function() return dozor.supervisor.child(S.sup, 'pinned').status == 'pending' end)")
-  local pending = a:awaited_events("child_pending")
-  w:equal({ #pending, pending[1].child_id }, { 1, "pinned" })
+  local pending = a:expect_events(1, "child_pending")
+  w:equal(pending[1].child_id, "pinned")
   w:equal(pending[1].cause, "the node is down")
   local err = a:raises("no_available_node", "dozor.supervisor.start_child(S.sup, ...)",
     specs.probe("more", { node_selector = { node = c.id } }))
@@ -143,7 +143,7 @@ local function pinned_children_wait(w)
   local after = w:settled { "pinned", "free", "second", "third" }
   w:equal(after.pinned.node, "c")
   w:equal(after.third.pid, moved.third.pid, "the others stay where they are")
-  w:equal(#a:awaited_events("child_restarted", "pinned"), 1, "child_restarted")
+  a:expect_events(1, "child_restarted", "pinned")
   w:equal(#a:events("child_stopped"), 0, "child_stopped")
   w:ok(#b:events("node_up") >= 2)
 end
@@ -193,7 +193,7 @@ local function lost_on_the_way(w)
   b:kill()
   w:wait_until(function() return (w:copies()).m == 1 end, "m lives on a")
   w:equal(a:run("return dozor.supervisor.is_running(S.sup)"), true)
-  w:equal(#a:awaited_events("child_migrated"), 1)
+  a:expect_events(1, "child_migrated")
   w:equal(#a:events("child_pending"), 0, "child_pending")
 end
 

@@ -405,11 +405,18 @@ function Node:events(type, child)
   return self:run("return seen(...)", type, child)
 end
 
---- Like `events`, but first waits until there is one. A child runs before its supervisor has learned of the start, and an event reaches
---- its subscriber later still.
-function Node:awaited_events(type, child)
-  self.world:wait_until(function() return self:events(type, child)[1] end, ("%s at %s"):format(type, self.name))
+--- Like `events`, but first waits for `count` of them. The wait is needed because a child runs before its supervisor has learned of
+--- the start, and the event reaches its subscriber later still.
+function Node:await_events(count, type, child)
+  self.world:wait_until(function() return #self:events(type, child) >= count end, ("%s has seen %d of %s"):format(self.name, count, type))
   return self:events(type, child)
+end
+
+--- Like `await_events`, but also checks that there are no more than `count`.
+function Node:expect_events(count, type, child)
+  local events = self:await_events(count, type, child)
+  self.world:equal(#events, count, ("the number of %s at %s"):format(type, self.name))
+  return events
 end
 
 function Node:kill()

@@ -120,7 +120,8 @@ static bool find(struct dz_host *host, const struct spawn *s, struct c_selector 
 static bool choose(struct dz_host *host, const struct c_selector *selector, const struct spawn *s, char *out)
 {
     uint32_t count = 0;
-    uint64_t weight;
+    uint64_t weight = 0; /* of a child without a weight */
+    struct value given;
     const uint8_t *nodes;
     const char *id;
     size_t nodes_len, id_len;
@@ -132,8 +133,8 @@ static bool choose(struct dz_host *host, const struct c_selector *selector, cons
     if (!s->args || read_array(&r, &count) || count < 3 || read_skip(&r, &nodes, &nodes_len) ||
         read_string(&r, &id, &id_len) || id_len >= sizeof child_id)
         return false;
-    if (read_uint(&r, &weight)) /* nil: the child has no weight */
-        weight = 0;
+    if (read_peek(&r, &given) || (given.type != TERM_NIL && read_uint(&r, &weight)))
+        return false;
     memcpy(child_id, id, id_len);
     child_id[id_len] = 0;
 

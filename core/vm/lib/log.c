@@ -165,6 +165,7 @@ static int printable(lua_State *L)
     const uint8_t *s = (const uint8_t *)luaL_checklstring(L, 1, &len);
     bool is_json = lua_toboolean(L, 2);
 
+    /* Most text is plain ASCII, which is returned without a copy. */
     size_t at = 0;
     while (at < len && ((s[at] >= ' ' && s[at] <= '~') || s[at] == '\n'))
         at++;

@@ -168,12 +168,15 @@ function M.columns(rows, right)
     for i in ipairs(row) do
       at = at + 1
       local name = names[at]
-      local before = right and right[i] and widths[i] - #name or 0
-      if name ~= "" then
-        lines:put((" "):rep(owed + before), name)
-        owed = widths[i] - #name - before + 2
+      local padding = widths[i] - #name
+      if name == "" then
+        owed = owed + padding + 2
+      elseif right and right[i] then
+        lines:put((" "):rep(owed + padding), name)
+        owed = 2
       else
-        owed = owed + widths[i] + 2
+        lines:put((" "):rep(owed), name)
+        owed = padding + 2
       end
     end
     lines:put "\n"

@@ -16,8 +16,6 @@ local M = {}
 ---   form cannot use an index. Both forms give the same result for the types in `plain_types`. For a value of
 ---   any other type, this form gives either the value's JSON text or something that is not a string
 ---@field plain_types table<string, true>
----@field may_contain? fun(text: string): string? a cheap SQL test that is true for every state that contains
----   the string `text`, and may also be true for other states
 ---@field position fun(value: any): string, string returns, as SQL constants, what the two expressions of
 ---   `columns` give for a field that equals `value`. `value` is a scalar or nil
 ---@field bytes fun(hex: string): string a literal
@@ -116,11 +114,11 @@ local function has_state(dialect)
   return ("nullif(header, '%s') IS NOT NULL"):format(dialect.build)
 end
 
---- Returns the SQL terms that select a supervisor's children. These terms are the WHERE clause of the
---- supervisor's partial indexes, so a query can use those indexes only if it contains the same terms.
+--- Returns the SQL condition that selects a supervisor's children. It is also the WHERE clause of the
+--- supervisor's partial indexes, so a query can use those indexes only if it contains the same condition.
 local function children_of(dialect, supervisor)
   local range = key_range(dialect, dialect.key, supervisor)
-  return { range, dialect.has_no_slash(#supervisor + 2), has_state(dialect) }
+  return ("%s AND %s AND %s"):format(range, dialect.has_no_slash(#supervisor + 2), has_state(dialect))
 end
 
 --- Joins the tests of a field's two expressions, such as "= 4". The first must admit only the type `kind`.
@@ -190,25 +188,14 @@ local function condition_sql(dialect, condition)
   return ("%s > %s AND %s < %s AND %s %s %s"):format(first, below, first, above, first, operator, a)
 end
 
---- Returns a cheap SQL test that rules out most states that do not match `condition`, without parsing their
---- JSON. Returns nil if the condition has no such test.
-local function quick_test(dialect, condition)
-  local value = condition.values[1]
-  local needs_string = condition.operator == "=" and type(value) == "string"
-  return needs_string and condition.is_unindexed and dialect.may_contain and dialect.may_contain(value) or nil
-end
-
---- Returns the conditions of a query as a list of SQL terms. SQLite evaluates the terms in order, so the
---- cheap terms from `quick_test` are placed directly after the first term, which selects the range of keys.
+--- Returns the conditions of a query as a list of SQL terms.
 local function conditions_of(dialect, query)
-  local terms = children_of(dialect, query.supervisor)
+  local terms = { children_of(dialect, query.supervisor) }
   if dialect.key ~= "key" and not query.order_by then
     table.insert(terms, key_range(dialect, "key", query.supervisor))
   end
 
   for _, condition in ipairs(query.where) do
-    local test = quick_test(dialect, condition)
-    if test then table.insert(terms, 2, test) end
     table.insert(terms, condition_sql(dialect, condition))
   end
   return terms
@@ -314,7 +301,7 @@ function M.create_index(dialect, prefix, index)
     M.index_name(prefix, index) .. (dialect.build and "_" .. dialect.build or ""),
     prefix,
     table.concat(columns, ", "),
-    table.concat(children_of(dialect, index.supervisor), " AND ")
+    children_of(dialect, index.supervisor)
   )
 end
 

@@ -5,8 +5,8 @@
  *
  * The node's limit is a memory limit plus the swap that the node may use. The memory limit is the machine's
  * memory or the lowest limit of the node's control groups, whichever is smaller. Only memory that the kernel
- * cannot reclaim counts as used, so cached files do not count. If a group's limit applies, the used memory is
- * that of the whole group, which includes other OS processes: the store's agents and the supervised programs.
+ * cannot reclaim counts as used, so cached files do not count. If a group's limit applies, the whole group's
+ * memory counts, which includes other OS processes: the store's agents and the supervised programs.
  * If no group's limit applies, only the memory of this OS process counts. This module ignores the kernel's
  * estimate of the machine's available memory, because that estimate does not count some caches, such as the
  * ZFS cache, as available. */

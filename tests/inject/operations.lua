@@ -18,7 +18,7 @@ end
 function M.call(n)
   local pid = dozor.spawn("echo", {}, { link = true })
   expect(dozor.call(pid, n), n)
-  local replies = dozor.call_all({ "nobody", pid }, n) -- the start of the first helper is not awaited
+  local replies = dozor.call_all({ "nobody", "nobody else", pid }, n) -- the start of the second helper is not awaited
   expect(replies[pid], n)
   expect(dozor.info(pid).behavior, "echo")
   dozor.stop(pid)

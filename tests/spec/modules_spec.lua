@@ -164,6 +164,16 @@ describe("what the script sets up", function()
     equal(elsewhere "return SPEC_SPAWNED", 42)
   end)
 
+  it("includes a function of dozor.every_worker that uses call_all", function()
+    dozor.every_worker(function()
+      local _, errors = dozor.call_all({ "absent 1", "absent 2", "absent 3", "absent 4" }, "hello")
+      local codes = {}
+      for _, err in pairs(errors) do table.insert(codes, err.code) end
+      rawset(_G, "SPEC_CODES", codes)
+    end)
+    equal(elsewhere "return SPEC_CODES", { "noproc", "noproc", "noproc", "noproc" })
+  end)
+
   it("gets false, not nil, for an upvalue of dozor.every_worker's function that is false", function()
     local is_strict = false
     dozor.every_worker(function() rawset(_G, "SPEC_STRICT", tostring(is_strict)) end)

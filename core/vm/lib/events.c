@@ -48,8 +48,8 @@ static int spawn_hidden(lua_State *L)
     return start_on_this_worker(L, spawn_hold(&s), 1);
 }
 
-/* launch_hidden(fn) -> pid. Like spawn_hidden, but accepts only a function, and does not wait for the process
- * to start. A failed start is therefore not reported. */
+/* launch_hidden(fn) is like spawn_hidden, but accepts only a function, and does not wait for the process to
+ * start. A failed start is therefore not reported. */
 static int launch_hidden(lua_State *L)
 {
     uint8_t term[VM_FUNCTION_TERM];
@@ -66,8 +66,7 @@ static int launch_hidden(lua_State *L)
         return vm_raise(L, err, "%s", err_text(err));
 
     function_spawning(L, pid, 1);
-    vm_push_pid(L, pid);
-    return 1;
+    return 0;
 }
 
 /* rank() -> "service" or "essential", or nothing if the running process may run user code */

@@ -3,7 +3,6 @@
 
 local core = require "dozor.core"
 local sources = require "dozor.runtime.release.sources"
-local table_new = require "table.new"
 
 local M = {}
 
@@ -79,19 +78,19 @@ end
 --- limits the number of processes that exist but have not run yet.
 local HELPERS_AT_ONCE = 64
 
---- Starts `count` internal processes on this worker, each of which runs `fn`, and returns their pids. In each
---- batch, this function waits only until the last process has started. If memory runs out, the batch's other
---- processes can therefore end without having run `fn`.
+--- Starts `count` internal processes on this worker, each of which runs `fn`. Waits only for the starts of
+--- the first process and of each batch's last process, and raises their errors. Any other process can start
+--- late, because it waits for the code of `dozor.every_worker`, or can fail to start without a report.
 ---@param fn function
 ---@param count integer
----@return dozor.Pid[]
 function M.helpers(fn, count)
-  local pids = table_new(count, 0)
   for i = 1, count do
-    local ends_batch = i == count or i % HELPERS_AT_ONCE == 0
-    pids[i] = ends_batch and M.hidden(fn) or core.launch_hidden(fn)
+    if i == 1 or i == count or i % HELPERS_AT_ONCE == 0 then
+      M.hidden(fn)
+    else
+      core.launch_hidden(fn)
+    end
   end
-  return pids
 end
 
 --- Like `hidden`, but if `opts.name` is taken, returns the process that has the name.

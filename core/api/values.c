@@ -108,8 +108,9 @@ bool dz_reader_number(dz_reader *reader, double *out)
     struct read r = cursor(reader);
     uint32_t n;
 
-    /* The last value of a reader is passed to read_any_number, which calls conversion_advance. That call is
-     * needed if the reader is at the end of a converted copy of a table (api/conversion.h). */
+    /* The reader's last value is not decoded inline, because the reader may be in a converted copy of a table
+     * (api/conversion.h). At the end of such a copy, the reader must return to the original data.
+     * read_any_number handles that case by calling conversion_advance. */
     if (!out || !read_usual_uint(&r, &n) || r.at == r.end)
         return read_any_number(reader, out);
 

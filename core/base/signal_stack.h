@@ -10,8 +10,8 @@ struct signal_stack;
 
 /* Gives the thread an alternate signal stack. Also unblocks SIGSEGV, SIGBUS, SIGILL and SIGFPE, because the
  * kernel does not call a fault's handler if the signal is blocked. `carrier` is the thread's struct carrier
- * (sched/state.h), or NULL. Returns NULL on failure, or if the thread already has an alternate stack, for
- * example from a sanitizer. */
+ * (sched/state.h), or NULL; it is stored so that a signal handler can get it from signal_stack_carrier.
+ * Returns NULL on failure, or if the thread already has an alternate stack, for example from a sanitizer. */
 struct signal_stack *signal_stack_new(void *carrier);
 /* Removes and frees the stack. *take may be NULL. */
 void signal_stack_delete(struct signal_stack **take);

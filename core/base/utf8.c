@@ -1,8 +1,9 @@
 /* utf8.c - validates a long text 16 bytes at a time, so that non-ASCII text is checked quickly too.
  *
- * Whether a byte is valid depends only on that byte and the three bytes before it (RFC 3629, section 4). Four
- * overlapping vector loads put these four bytes into the same lane, so each lane can check one byte without a
- * branch. */
+ * Whether a byte is valid depends only on that byte and the three bytes before it (RFC 3629, section 4). The
+ * text is therefore loaded into four SIMD vectors, at offsets that are one byte apart. A *lane* is one byte
+ * position in a vector. The same lane of the four vectors holds a byte and the three bytes before it, so all
+ * 16 bytes can be checked at once, without a branch. */
 #include "base/utf8.h"
 
 #define BLOCK  16u

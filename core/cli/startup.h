@@ -12,8 +12,9 @@
  * command that creates no host. If dozor is process 1 (the first process of a container), startup forks. The
  * child continues normally, and the parent runs startup_tend. */
 void startup(void);
-/* Raises the open-file limit far enough to run one worker per processor, if the system allows it. This
- * function reads the CPU quota from several files, so it is called only by commands that create a host. */
+/* Raises the open-file limit far enough to run one worker per processor, if the system allows it. Only
+ * commands that create a host call this function, so that the other commands do not spend time reading the
+ * CPU quota from several files. */
 void startup_allow_workers(void);
 /* Raises the soft limit of open files to `needed`, or to the hard limit if that is lower. */
 void startup_allow_descriptors(rlim_t needed);

@@ -97,7 +97,8 @@ struct busy busy_examine(struct rt *rt, struct pid to, uint32_t name_id)
     uint64_t load, limit;
     struct slot *s = table_find(&rt->table, to);
     if (!s && name_id) {
-        /* A vacancy has a time limit, so a vacant name never counts as stuck. */
+        /* A vacant name never counts as stuck, although no process takes its messages. The vacancy has a time
+         * limit, so senders cannot pause for it indefinitely. */
         if (names_read_vacancy(&rt->names, name_id, &load, &limit, &to))
             return by_load(load, limit);
         s = table_find(&rt->table, to);

@@ -24,8 +24,9 @@
  *
  * If processes pause for each other in a cycle, the pauses end once those processes count as stuck. The
  * verdict that a receiver is slow, blocked or stuck lasts until the receiver has taken the messages that were
- * in its mailbox at the time of the verdict, up to a limit (see `judge` in busy.c). Otherwise the same cycle
- * would cause the same delay again after every few messages.
+ * in its mailbox at the time of the verdict, up to a limit (see `judge` in busy.c). If the verdict expired as
+ * soon as the receiver made progress, the same cycle would cause the same delay again after every few
+ * messages.
  *
  * lua/dozor/routing/progress.lua applies BUSY_SLOW_MS and BUSY_STUCK_MS to the queues that Lua code keeps. */
 #ifndef CLUSTER_BUSY_H

@@ -10,9 +10,10 @@
 #define VALID_MS 500u
 
 /* The last field of a CLUSTER_BUSY frame is normally 0. If the mailbox is nearly full, the field contains the
- * flag BUSY_HAS_SLOT, a slot index, and possibly the flag BUSY_IS_BLOCKED. The index identifies the
- * `receiver` that busy_mailboxes_find describes, and is 0 if the receiver is unknown. A node that runs
- * version 1.2 sends just 1 for a nearly full mailbox. */
+ * flag BUSY_HAS_SLOT, a slot index, and possibly the flag BUSY_IS_BLOCKED. The index is that of the mailbox's
+ * owner or, if the owner is waiting for another process on its node, that of the last process in the chain of
+ * waits (see busy_mailboxes_find). The index is 0 if that process is unknown. A node that runs version 1.2
+ * sends just 1 for a nearly full mailbox. */
 #define BUSY_HAS_SLOT   0x1000000u
 #define BUSY_IS_BLOCKED 0x2000000u
 
@@ -104,8 +105,9 @@ static void renew(struct busy_mailboxes *b, struct made *a, uint64_t now_ms)
     }
 }
 
-/* True if a sender that was allowed to continue under the state `sent` must pause under the state `now`. Such
- * a change is announced at once, instead of at the next periodic check. */
+/* True if the mailbox's state has changed so that more senders must pause. Such a change is announced at
+ * once, instead of at the next periodic check. `sent` is the state that was last announced, and `now` is the
+ * current state. */
 static bool has_become_urgent(struct busy sent, struct busy now)
 {
     return (now.is_nearly_full && !sent.is_nearly_full) || (sent.is_blocked && !now.is_blocked);

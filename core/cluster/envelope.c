@@ -73,8 +73,9 @@ struct net_order envelope_order(const struct msg *msg, bool is_named)
                                   .follows = (uint16_t)(1u << frame_lane(key_of(msg->from))),
                                   .is_by_receiver = true};
 
-    /* The `from` of a cast to an address is a router, not the original sender. The original sender's other
-     * messages may therefore be in any lane. */
+    /* The `from` of a cast to an address is a router, not the original sender. The original sender is thus
+     * unknown, and so is the lane that holds its earlier messages. The cast therefore waits for earlier
+     * messages to the same process in every lane. */
     return (struct net_order){.receivers = receiver_bit(msg->to),
                               .follows = NET_ALL_LANES,
                               .is_by_receiver = msg_is_addressed(msg)};

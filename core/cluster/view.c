@@ -53,7 +53,8 @@ static uint32_t own_processes(const struct view *v)
     return atomic_load_explicit(&v->rt->table.count, memory_order_relaxed);
 }
 
-/* Returns this host's estimated load, which is the value that selectors see. */
+/* Returns the estimate of this host's load that selectors see. The load is the sum of the weights of the
+ * host's children. */
 static int64_t own_load(const struct view *v)
 {
     return env_now_ms(v->rt->env) < v->expected_until_ms ? v->expected_load : table_weights(&v->rt->table);
@@ -156,7 +157,8 @@ void view_count_placed(struct view *v, uint32_t node)
 }
 
 /* Returns `load` plus `change`, which is the weight of a child that arrives (positive) or leaves (negative).
- * An increase beyond `capacity` is ignored, because the node will probably decline the child. */
+ * If an arriving child would raise the load above `capacity`, returns `load` unchanged, because the node will
+ * probably decline the child. */
 static int64_t changed_load(int64_t load, int64_t change, int64_t capacity)
 {
     if (change > 0 && load + change > capacity)

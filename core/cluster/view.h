@@ -48,8 +48,8 @@ size_t view_candidates(const struct view *v, struct candidate *out, size_t cap);
 /* Counts a process that was just placed on the node, and that the node's own process count does not include
  * yet. `node` is 0 for this host. */
 void view_count_placed(struct view *v, uint32_t node);
-/* Changes the estimate of a node's load by the weight of a child that will arrive or leave. `node` is 0 for
- * this host. */
+/* Adds `change` to the estimate of a node's load. `change` is the weight of a child that will arrive, or the
+ * negated weight of a child that will leave. `node` is 0 for this host. */
 void view_count_weight(struct view *v, uint32_t node, int64_t change);
 
 /* Builds this host's record in the format of cluster.nodes(). `transport` may be NULL. */

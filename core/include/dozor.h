@@ -820,7 +820,8 @@ typedef struct dz_metric_options {
  * valid until the host is freed. The name consists of letters, digits and _, and must not begin with
  * "dozor_". /metrics appends _total to a counter's name. The cause of an error is logged. Errors:
  * bad_argument, exists (a metric with this name has another type, other labels or other buckets, or another
- * metric's samples use the name), too_large (the host has 1000 metrics), out_of_memory.
+ * metric exports the name; for example, a histogram named x exports x_count), too_large (the host has 1000
+ * metrics), out_of_memory.
  *
  * If a supervised child sets a labelled gauge, the series for those label values is exported only until the
  * child's process ends. This rule does not apply if the child is temporary, or if it sets the gauge in
@@ -1010,7 +1011,8 @@ DZ_API int dz_context_reply_error(dz_context *context, dz_from from, const char 
 /* Sends a message to this process's `info` callback after delay_ms. The timer is cancelled when the process
  * ends. A pending timer keeps an idle durable process awake. Use an alarm if the timer must outlive the
  * process. If `timer` is not NULL, `*timer` is set to a nonzero id for dz_context_cancel_timer. You can
- * safely save the id, because the id is below 2^53 and matches no timer of a later process. */
+ * safely keep the id in saved state: the id is below 2^53, so a double holds it exactly, and it matches no
+ * timer of a later process. */
 DZ_API int dz_context_start_timer(dz_context *context, uint64_t delay_ms, const dz_builder *message,
                                   uint64_t *timer);
 /* Returns true if the timer was cancelled, and false if it has already fired. The message of a timer that has

@@ -139,10 +139,10 @@ int channel_feed(struct channel *c, const uint8_t *data, size_t len)
         return 0;
 
     /* Without TLS, the bytes that have been consumed are removed from `c->in` only if nothing else is
-     * buffered, or if the new bytes do not fit. Removing them moves the unconsumed bytes to the front of the
-     * buffer. A read usually ends in the middle of a long frame, so a removal after every read would copy
-     * half of all input a second time. With TLS, the size of the decrypted input is unknown, so the consumed
-     * bytes are always removed. */
+     * buffered, or if the new bytes do not fit. Removing the consumed bytes moves the unconsumed bytes to the
+     * front of the buffer. A read usually ends in the middle of a long frame, so a removal after every read
+     * would copy half of all input a second time. With TLS, the size of the decrypted input is unknown, so
+     * the consumed bytes are always removed. */
     bool has_room = !c->tls && c->in.cap - c->in.len >= len;
     if (c->in_used == c->in.len || !has_room) {
         buf_consume(&c->in, c->in_used);

@@ -431,9 +431,9 @@ static const char *find_ca_bundle(void)
 
 /* libcurl may be built with both a CA bundle and a CA directory, and a certificate may be in only one of
  * them. Parsing the bundle takes 40 ms, and libcurl caches the parsed bundle only if libcurl's CA directory
- * option is not set. This function therefore clears the option, and has the directory passed directly to
- * OpenSSL. This workaround saves no time with libcurl 8.21 and later, because those versions parse the bundle
- * for each connection anyway. */
+ * option is not set. This function therefore clears the option, and installs on_ssl_context, which passes the
+ * directory directly to OpenSSL. This workaround saves no time with libcurl 8.21 and later, because those
+ * versions parse the bundle for each connection anyway. */
 static CURLcode set_system_trust(const struct libcurl *curl, struct http_transfer *t)
 {
     CURLcode err = CURLE_OK;

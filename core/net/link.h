@@ -26,8 +26,9 @@
 /* The number of bytes encrypted in one batch. An urgent frame is delayed by at most one batch. */
 #define LINK_FILL 65536u
 /* Messages that were deferred with SEND_LATER are written once they add up to this many bytes. With a larger
- * limit, all the calls or replies of a scheduler round would more often go out in a single write. The two
- * nodes would then take turns instead of working at the same time. */
+ * limit, all the calls or replies of a scheduler round would more often go out in a single write. The other
+ * node could then begin to handle them only after this node had finished the round, so the two nodes would
+ * take turns instead of working at the same time. */
 #define LINK_DEFERRED     (LINK_FILL / 2)
 #define LINK_TURN         (4u * LINK_FILL) /* maximum bytes per call; the event loop writes the rest */
 #define LINK_ACK_DELAY_MS 20u /* how long an acknowledgement may wait to piggyback on a data frame */

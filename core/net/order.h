@@ -5,11 +5,12 @@
  *
  * A *lane* is one of a session's queues of outgoing messages. A message's key selects the lane (frame_lane).
  * There are two kinds of message (struct net_order): most have a key that is derived from their sender, and
- * some have a key that is derived from their receiver. A message waits for each earlier message of the other
- * kind that has the same receiver and is in one of the lanes in net_order.follows. The waiting message is not
- * held up by anything that was queued after those earlier messages. A large message to another receiver
- * therefore causes a delay only if the large message is ahead of an awaited message in the awaited message's
- * lane. The oldest message of a session never waits, so lanes cannot deadlock.
+ * some have a key that is derived from their receiver. Each message lists, in net_order.follows, the lanes
+ * whose messages it may have to wait for. In those lanes, the message waits for each earlier message of the
+ * other kind that has the same receiver. The waiting message is not held up by anything that was queued after
+ * those earlier messages. A large message to another receiver therefore causes a delay only if the large
+ * message is ahead of an awaited message in the awaited message's lane. The oldest message of a session never
+ * waits, so lanes cannot deadlock.
  *
  * The messages of each lane are numbered from 1. The numbers wrap around, which is harmless: at worst, an
  * outdated number makes a message wait unnecessarily for an earlier message. */
@@ -48,8 +49,8 @@ struct order_wait {
 /* Records a message that joins the end of `lane`. Sets *wait to what the message must wait for, or to NULL if
  * the message need not wait. */
 int order_add(struct order *o, unsigned lane, const struct net_order *message, struct order_wait **wait);
-/* Records that the first message in `lane` is finished, which means that the session has numbered the
- * message's last frame. */
+/* Records that the first message in `lane` is finished, which means that the session has given the message's
+ * last frame its place in the outgoing stream (a frame number; see session.h). */
 void order_finish(struct order *o, unsigned lane);
 /* True while one of the messages in `wait` is unfinished. */
 bool order_must_wait(const struct order *o, const struct order_wait *wait);

@@ -140,9 +140,10 @@ struct transport;
 #define NET_RECEIVERS 64u
 #define NET_ALL_LANES 0xffffu
 
-/* Messages with the same key always keep their order. This struct also keeps a message from overtaking
- * certain earlier messages that have other keys. The message waits for an earlier message if three conditions
- * hold: the two messages differ in `is_by_receiver`, their `receivers` have a bit in common, and the earlier
+/* Each message is sent with a key, which selects the message's send queue, or *lane*. Messages with the same
+ * key therefore always keep their order. In addition, this struct keeps a message from overtaking certain
+ * earlier messages that have other keys. The message waits for an earlier message if three conditions hold:
+ * the two messages differ in `is_by_receiver`, their `receivers` have a bit in common, and the earlier
  * message is in one of the lanes in `follows`. If the struct is zeroed, only the message's key determines the
  * order. */
 struct net_order {

@@ -440,8 +440,9 @@ static void port_close(struct conn *base)
 /* Ranks connection errors; the highest-ranking one is reported. A missing route ranks lowest. ECONNREFUSED
  * ranks next lowest, because a refusal at one address does not prove that the node is gone while another
  * address might reach it. ECONNRESET ranks highest, because it shows that the node's machine has answered.
- * After a reset, the next dial need not wait for the network path to recover, regardless of the errors at the
- * other addresses. */
+ * If another address's error were reported instead, the node could count as unreachable (see
+ * refusal_of_dial), and the next dial could be delayed as if the network path were down (LINK_PATH_MS in
+ * link.h). */
 static int error_rank(int status)
 {
     switch (status) {

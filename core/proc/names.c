@@ -238,9 +238,9 @@ static int queue_in_vacancy(struct vacancy *v, struct msg **take, bool was_accep
     struct msg *m = *take;
     bool is_one_way = m->kind != MSG_CALL;
 
-    /* If the vacancy's queue is long (table_is_long), a send or a cast from another node may exceed the
-     * queue's limit. The sending node is asked to pause, but may already have filled its link to this node
-     * with messages when that request arrives. */
+    /* If the vacancy's queue is long (table_is_long), a send or a cast from another node is allowed to exceed
+     * the queue's limit. The sending node is asked to pause, but by the time that request arrives, many more
+     * of its messages may already be on their way to this node. */
     bool may_overdraw = is_one_way && (m->flags & MSG_WIRE) && table_is_long(v->load);
     uint64_t limit = may_overdraw ? table_overdrawn_limit(v->limit, 1) : v->limit;
     uint64_t load = v->load + LOAD_MESSAGE + m->len;

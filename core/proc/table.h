@@ -342,10 +342,10 @@ static inline bool table_is_long(uint64_t load)
 {
     return load / LOAD_MESSAGE > MAILBOX_LONG_MESSAGES || (load & LOAD_BYTES) > MAILBOX_LONG_BYTES;
 }
-/* Follows the chain of waits that begins at `s`. In that chain, each process has called, or is pausing for,
- * the next process on this host. If the chain leads to the slot with the index `wanted`, returns the process
- * just before that slot in the chain. Otherwise, returns the last process of the chain. Returns NULL if the
- * chain is too long to follow, or has a cycle. */
+/* Follows the chain of waits that begins at `s`. Each process in the chain waits for the next one, either in
+ * a call or in a pause (see slot.awaited). The chain includes only processes on this host. If the chain leads
+ * to the slot with the index `wanted`, returns the process just before that slot in the chain. Otherwise,
+ * returns the last process of the chain. Returns NULL if the chain is too long to follow, or has a cycle. */
 const struct slot *table_follow_waits(const struct table *t, const struct slot *s, uint32_t wanted);
 
 /* Iterates over the pids of all live, visible processes in slot order. Set *index to 0 before the first call.

@@ -84,9 +84,10 @@ static bool has_own_settings(const struct sched *s)
 
 struct carrier *carrier_new(struct worker *home)
 {
-    /* The new thread inherits the caller's priority and affinity. If either setting has been changed, the new
-     * thread must run no worker other than `home`. Without this rule, the settings of a background job could
-     * slow down the system thread. */
+    /* The new thread inherits the caller's priority and affinity. If either setting has been changed, `home`
+     * is pinned, so that the new thread never takes over another worker. Without the pin, a process that
+     * lowered its thread's priority and then created a worker could pass the low priority on to the other
+     * workers, including the system thread. */
     if (!worker_is_system(home) && has_own_settings(home->sched))
         worker_pin(home);
 

@@ -1,4 +1,5 @@
-/* carrier.h - an OS thread of the scheduler. A worker is the data that such a thread runs.
+/* carrier.h - a *carrier* is an OS thread of the scheduler. A *worker* is not a thread, but a set of
+ * processes with their inbox and event loop. A carrier *runs* a worker by executing its rounds (round.h).
  * Owns:    the scheduler's list of carriers, and their profile timers.
  * Threads: the carrier's own thread, unless a function states otherwise.
  * Fails:   carrier_new returns NULL if memory runs out.
@@ -33,13 +34,13 @@ struct thread_settings carrier_read_settings(void);
 /* Sets the thread's home to the worker that the thread is running, and gives the thread that worker's
  * name. */
 void carrier_settle(struct carrier *c);
-/* Gives the name of `w` to the thread that is running `w`. Use this function if `w` has become the home of a
- * thread that was only running `w` briefly (a visit; see visit.h), and that thread has not called
- * carrier_settle yet. Any thread. */
+/* Sets the name of the thread that is running `w`, as carrier_settle does. A thread that is visiting `w`
+ * (visit.h) may get `w` as its new home, but calls carrier_settle only when the visit ends. Use this function
+ * to rename that thread sooner. Any thread. */
 void carrier_rename(const struct worker *w);
-/* Returns the lowest address to which the calling thread's stack may have grown when a coroutine is resumed.
- * Below that address, too little stack is left for the coroutine. Returns 0 if the stack's bounds are
- * unknown. Any thread. */
+/* Returns the lowest stack address at which the calling thread may still resume a coroutine. Once the stack
+ * has grown below that address, too little stack is left for the coroutine. Returns 0 if the stack's bounds
+ * are unknown. Any thread. */
 uintptr_t carrier_stack_floor(void);
 
 /* Returns the thread that is running `w`, or that ran it last. Returns NULL if the scheduler has no threads.

@@ -32,8 +32,8 @@ struct headroom_reading {
     uint64_t limit, used; /* in bytes */
 };
 
-/* Opens the files and takes a first reading. `h` must be zeroed beforehand. A struct headroom that is not
- * open imposes no limit. */
+/* Opens the kernel's files that report the node's memory limit and memory use, and takes a first reading. `h`
+ * must be zeroed beforehand. A struct headroom that is not open imposes no limit. */
 void headroom_open(struct headroom *h);
 /* Like headroom_open, for a machine with the given amounts of memory and swap. `list` and `root` are passed
  * to cgroups_visit. */

@@ -27,11 +27,12 @@
  * heap. */
 #define SHORT_PART 8u
 /* If only this part of the scale is free after a garbage collection (73 % of the node's limit is in use), a
- * worker puts children to sleep, and may refuse work. The gap between this threshold and SHORT_PART leaves
- * room for garbage, so that the heap seldom grows enough to cause another survey. */
+ * worker may refuse work, and puts idle durable children to *sleep*: their processes exit until the children
+ * are needed again. The gap between this threshold and SHORT_PART leaves room for garbage, so that the heap
+ * seldom grows enough to cause another survey. */
 #define CROWDED_PART 4u
-/* A worker that puts children to sleep continues until this part of the scale is free. One survey then makes
- * room for many other children to wake up. */
+/* A worker that puts children to sleep continues until this part of the scale is free. Many other children
+ * can then wake up before the worker needs another survey. */
 #define RELIEVED_PART 2u
 /* When only this part of the node's limit is free (87.5 % is in use), a server refuses input and drops
  * output. These countermeasures lose requests, so they begin later than those at SHORT_PART, which only delay
@@ -42,12 +43,14 @@
  * A healthy node may use most of its memory permanently, so a high percentage alone does not make a worker or
  * a server react. */
 
-/* If worker_memory_mb is set, this part of worker_memory_mb is too small to matter. A behaviour that uses
- * less memory is never blamed for a shortage, and a smaller message is never refused. */
+/* If worker_memory_mb is set, this part of worker_memory_mb is too small to matter. If a behaviour uses less
+ * memory than that, the worker never ends the behaviour's processes to make room. A message below that size
+ * is never refused. */
 #define SMALL_PART 8u
-/* Without worker_memory_mb, this part of the node's free memory is too small to matter. A behaviour that uses
- * less memory is never blamed for a shortage, and a smaller message is never refused. A worker whose whole
- * heap is below this size does not react to a shortage, because the heap could still double twice. */
+/* Without worker_memory_mb, this part of the node's free memory is too small to matter. Behaviours and
+ * messages below that size are spared, as described for SMALL_PART. A worker whose whole heap is below that
+ * size does not react to a shortage, because a heap four times as large would still fit into the free
+ * memory. */
 #define SMALL_FREE_PART 4u
 /* Even if no memory is free, a behaviour, a message or a heap is too small to matter if its size is below
  * this part of the worker's share of the scale. If every worker uses that much, the total still fits into the
@@ -57,7 +60,7 @@
 #define SMALL_LEAST_BYTES (2u << 20)
 /* On a node that is short of memory, an idle worker collects its garbage if its heap is larger than this. */
 #define IDLE_LEAST_BYTES (2 * SMALL_LEAST_BYTES)
-/* A server is not blamed for a shortage if its buffers total less than this part of the node's limit. */
+/* A server does not react to a shortage if its buffers total less than this part of the node's limit. */
 #define BUFFERS_PART 32u
 /* The memory that one connection is assumed to need while its server is reacting to a shortage (SHORT_PART).
  * This amount covers the connection's two processes, one request and one read of SHORT_READ_BYTES. */
@@ -68,20 +71,22 @@
 #define SMALL_SOCKET_BYTES 16384
 /* Linux's default size of a socket's receive buffer. A client that is sending fills that buffer whenever the
  * connection's worker is late in reading it, and the node cannot stop the client from doing so. A server
- * therefore counts the whole buffer as used in advance. */
+ * therefore counts the whole buffer as used memory, even before the client has filled it. */
 #define RECEIVE_WINDOW_BYTES (128u << 10)
-/* The total that a server counts in advance for receive buffers is capped at this part of the node's limit,
- * because thousands of clients do not all fill their buffers at once. With this cap, a node that uses only
- * half of its memory refuses no client. */
+/* The memory that a server counts in this way for all its receive buffers is capped at this part of the
+ * node's limit, because thousands of clients do not all fill their buffers at once. If a node uses only half
+ * of its memory, adding the capped amount does not bring the total to the REFUSING_PART threshold, so the
+ * node refuses no client. */
 #define RECEIVE_WINDOWS_PART 3u
 
 /* --- large blocks --- */
 
-/* A block of memory counts as large if it exceeds both this size and the heap growth after which the worker
- * measures the node's memory again (STEP_PART). Smaller blocks fit into the reserve. */
+/* A block of memory counts as large if it exceeds both this size and the worker's *step*. The step is the
+ * amount by which the heap may grow before the worker measures the node's memory again (STEP_PART). Smaller
+ * blocks fit into the reserve. */
 #define LARGE_LEAST_BYTES (1u << 20)
-/* The number of copies of a large string that exist before the end of the process's turn that creates the
- * string: one in a buffer, one as a Lua string, and one in a message. */
+/* When a process creates a large string, this many copies of the string exist before the process's turn ends:
+ * one in a buffer, one as a Lua string, and one in a message. */
 #define LARGE_COPIES 3u
 /* A worker that needs a large block may have to wait while a turn on another worker allocates large blocks
  * (budget_await_room). This is the longest wait for one such turn. A turn that lasts longer is assumed to be

@@ -22,9 +22,9 @@ static uint64_t later_of(uint64_t a_ns, uint64_t b_ns)
 /* --- who holds a worker --- */
 
 /* `lending.holder` tells which thread *holds* the worker, which means that only that thread may run the
- * worker. The field is either one of the following values or a thread index. A thread index means that a
- * visitor (a visiting thread) holds the worker, and is the index of the visitor's home. The worker's sleeper
- * (visit.h) may then exchange homes with the visitor. */
+ * worker. The field is either one of the following values or a thread index. While a visitor (a visiting
+ * thread) holds the worker, the field is normally the thread index of the visitor's home (visit.h). That
+ * index lets the worker's sleeper exchange homes with the visitor. */
 enum : uint32_t {
     HELD_AT_HOME = THREADS_MAX, /* held by the thread that has the worker as its home */
     HELD_BY_NOBODY,             /* the worker is lent, and has no visitor */
@@ -197,8 +197,9 @@ uint64_t visit_step(struct worker *w, uint64_t now_ns)
     bool has_worked = sched_step_at(w, now_ns);
     uint64_t end_ns = worker_read_clock(w);
 
-    /* The round's duration excludes the time spent on waking threads. A worker is visited only if its rounds
-     * are brief, so including that time would keep visits from ever replacing the wakeups. */
+    /* The round's duration excludes the time spent on waking threads. Otherwise the wakeups would make the
+     * worker's rounds look too long for the worker to be lent, and visits could never replace those
+     * wakeups. */
     uint64_t own_end_ns = end_ns - l->waking_ns;
     if (has_worked) {
         add_sample(&l->round_ns, now_ns, own_end_ns, BRIEF_NS);
@@ -241,8 +242,8 @@ static bool may_visit(const struct carrier *c, const struct worker *w)
 /* Adds `w` to the workers that this thread will visit. Returns false if the caller must wake `w` instead. */
 static bool add_visit(struct carrier *c, struct worker *w, uint64_t now_ns)
 {
-    /* If `w` is already in `c->due` but its nudge has expired, the sender's current round is taking a long
-     * time, so `w` must be woken. */
+    /* If `w` is already in `c->due`, its nudge was set when it was added. If that nudge has since expired,
+     * the sender's current round is taking a long time, so `w` must be woken. */
     for (uint32_t i = 0; i < c->due_count; i++)
         if (c->due[i] == w)
             return nudge_due_ns(w) != 0;
@@ -433,8 +434,9 @@ uint64_t visit_due(struct carrier *c, uint64_t now_ns)
 
 /* Returns how long the sleeper may wait, or TIME_FOREVER. Normally the result is libuv's timeout, which is
  * rounded up to whole milliseconds so that timers share wakeups. If the nudge ended the previous sleep, the
- * result is the exact time until the next timer. Rounding in that case would delay a timer that was started
- * during a visit by an extra millisecond. */
+ * result is the exact time until the next timer. That timer may have been started during a visit, and the
+ * sleeper learns of such a timer only after the nudge. Rounding could delay the timer by another
+ * millisecond. */
 static uint64_t sleep_limit_ns(const struct worker *w)
 {
     int timeout_ms = uv_backend_timeout(&w->loop);

@@ -1,5 +1,5 @@
 /* visit.h - lets a thread run a sleeping worker itself, instead of waking that worker's thread.
- * Owns:    struct lending of each worker, and each carrier's list of planned visits.
+ * Owns:    struct lending of each worker, and each thread's list of planned visits (in struct carrier).
  * Threads: the thread that is running the worker, unless a function states otherwise.
  * Fails:   visit_init, if no descriptor is free.
  *
@@ -15,7 +15,9 @@
  * The sender's round or the visit may turn out to be long. A kernel timer, the *nudge*, is therefore set in
  * advance to wake the sleeper. Further visits postpone the nudge. A thread's own worker is called its *home*
  * (carrier.h). If the sleeper wakes for any reason while another thread is visiting the sleeper's home, the
- * two threads exchange their homes. A long turn therefore delays another worker by at most NUDGE_NS.
+ * two threads exchange their homes: the visiting thread keeps the worker that it is running, and the sleeper
+ * takes over the visiting thread's home. A process that runs for a long time therefore delays another worker
+ * by at most NUDGE_NS.
  *
  * A *pinned* worker (worker_pin) is never lent. Its thread may visit only the system thread, because a round
  * of the system thread takes a bounded time.

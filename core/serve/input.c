@@ -202,8 +202,8 @@ void input_count(struct connection *c)
     uint64_t all = set_share(c, bytes + unanswered);
 
     /* `waiting` includes the input that holds_back leaves in the socket, because the kernel's buffers also
-     * count towards the container's memory. A client keeps sending after its input has been refused, so
-     * `is_receiving` then stays unchanged until the connection is closed. */
+     * count towards the container's memory. After refuse_input, the buffered input is dropped, but the client
+     * keeps sending. `is_receiving` therefore keeps its value until the connection is closed. */
     size_t waiting = bytes + (bytes > 0 && holds_back(c) ? count_arrived(c) : 0);
     if (!c->was_refused)
         set_counted(&c->is_receiving, &c->options->receivers, waiting > SHORT_READ_BYTES);

@@ -167,9 +167,10 @@ static uint64_t connection_count(const struct serve_options *o)
     return atomic_load_explicit(&o->refs, memory_order_relaxed);
 }
 
-/* The only buffered data that this check counts is the input that waits in sockets that the server has never
- * read. If the check counted all buffers, a few stalled clients would lock out all other clients. The result
- * is always false for an `internal` listener, so that an overloaded node can still be observed. */
+/* This check counts only one kind of buffered data: the input in the sockets of new connections, from which
+ * the server has not read yet. If the check counted all buffers, a few stalled clients would lock out all
+ * other clients. The result is always false for an `internal` listener, so that an overloaded node can still
+ * be observed. */
 bool serve_must_not_accept(const struct serve_options *o, struct headroom *node)
 {
     uint64_t count = connection_count(o);

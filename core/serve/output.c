@@ -18,8 +18,8 @@
  * wait for the disk. */
 static constexpr size_t FILE_TURN_BYTES = 1u << 20;
 /* The sizes of the pieces in which a file is read into the send queue, without TLS and with TLS. Without TLS,
- * sendfile sends most of the file. A piece can then be small, because it is written only so that the end of
- * the write signals that the socket has room again. */
+ * sendfile sends most of the file, and a piece serves only to wait for room in the socket: once the piece has
+ * been written, sendfile is called again. Such a piece can therefore be small. */
 static constexpr size_t PLAIN_PIECE_BYTES = 4096;
 static constexpr size_t TLS_PIECE_BYTES = 262144;
 
@@ -166,9 +166,10 @@ static void send_file_now(struct connection *c, const struct sendq_file *file)
         note_sent(c);
 }
 
-/* Reads the next piece of the file into the send queue. The piece is written like any other output, so the
- * write timeout, the limits on unsent output and TLS apply. When that write ends, the next part of the file
- * is sent. If the file has shrunk, the connection is closed, and the client sees an incomplete response. */
+/* Reads the next piece of the file into the send queue. The piece is written like any other output, so it is
+ * subject to TLS, the write timeout, and the limits on unsent output. When the piece has been written, the
+ * next part of the file is sent. If the file has shrunk, the connection is closed, and the client sees an
+ * incomplete response. */
 static void read_piece(struct connection *c, const struct sendq_file *file)
 {
     struct buf piece = {};

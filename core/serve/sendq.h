@@ -10,12 +10,12 @@
  * two such pushes becomes one private part. A long string at the end of a reply, the *tail*, becomes a chunk
  * too, and stays in its message.
  *
+ * A part is at first waiting. It is then either consumed by a write that succeeds at once, or pinned for an
+ * asynchronous write. A pinned part is neither moved nor freed until sendq_release_pinned.
+ *
  * One part may be a range of a file. The bytes of that range take no memory. The parts after that range are
  * *blocked*: they count as waiting, but are not offered to the socket (sendq_list_waiting, sendq_pin) until
- * the file has been sent.
- *
- * A part is at first waiting. It is then either consumed by a write that succeeds at once, or pinned for an
- * asynchronous write. A pinned part is neither moved nor freed until sendq_release_pinned. */
+ * the file has been sent. */
 #ifndef SERVE_SENDQ_H
 #define SERVE_SENDQ_H
 

@@ -10,8 +10,9 @@
 
 /* Examines the eight bytes at `s`, and returns 0 if all are plain. Otherwise the result marks the first byte
  * that is not plain, by setting the high bit of the corresponding byte of the result. Later bytes may be
- * marked too. Each subtraction below sets the high bit of an ASCII byte only if subtracting from that byte
- * needs a borrow. */
+ * marked too. A byte that is not ASCII already has its high bit set. The three subtractions below set that
+ * bit in a control character, a quote and a backslash respectively, because subtracting from such a byte
+ * wraps around. */
 static inline uint64_t json_plain_mark_others(const void *s)
 {
     const uint64_t ones = 0x0101010101010101u;
@@ -22,8 +23,9 @@ static inline uint64_t json_plain_mark_others(const void *s)
 }
 
 /* Writes the next value as JSON if it is a plain string of at most 31 bytes, as most keys and values are. For
- * any other value, returns false without consuming or appending anything. The function copies whole words, so
- * it also returns false if the string is near the end of the reader's input, or if `out` is nearly full. */
+ * any other value, returns false without consuming or appending anything. The function copies eight bytes at
+ * a time, so it also returns false if the string is near the end of the reader's input, or if `out` is nearly
+ * full. */
 static inline bool json_plain_copy_short(struct buf *out, struct read *r)
 {
     const size_t word = sizeof(uint64_t), fixstr_tag = 0xa0, fixstr_max = 31;

@@ -27,9 +27,9 @@ size_t term_print(const uint8_t *data, size_t len, char *out, size_t cap);
 size_t term_print_redacted(const uint8_t *data, size_t len, char *out, size_t cap);
 
 /* Formats the short form of an exit reason, as used in events. A string is written without escapes, except
- * that each zero byte is replaced by UTF8_NUL_SYMBOL. A table is represented by its `code`. If the code is
- * "error" or is not a string, the table's `message` is used instead. Anything else is formatted by
- * term_print_redacted. Returns the length written. */
+ * that each zero byte is replaced by UTF8_NUL_SYMBOL. A table that has a `code` is represented by that code.
+ * If the code is "error" or is not a string, the table's `message` is used instead. Anything else is
+ * formatted by term_print_redacted. Returns the length written. */
 size_t term_reason_text(const uint8_t *data, size_t len, char *out, size_t cap);
 /* True if the error only reports that a process or the host was shut down. */
 bool term_is_by_shutdown(const uint8_t *data, size_t len);

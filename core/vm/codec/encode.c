@@ -412,8 +412,8 @@ static inline uint32_t unsigned_run(struct encoder *e, const GCtab *t, uint32_t 
     const TValue *array = tab_array(t);
     uint8_t *at = e->at, *end = e->end;
     for (uint32_t stop = count < t->asize ? count + 1 : t->asize; i < stop && end - at >= MAX_NUMBER; i++) {
-        /* For an unsigned 32-bit number, adding 2^52 moves the integer part into the low bits of the
-         * double. */
+        /* If the element is an unsigned 32-bit integer, adding 2^52 moves that integer into the low bits of
+         * the double. Any other element differs from `n`, and ends the loop. */
         uint32_t n = (uint32_t)tvalue_of_number(array[i].n + 0x1p52);
         if (tvalue_of_number(n) != array[i].u64)
             break;

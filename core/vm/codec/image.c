@@ -19,8 +19,9 @@ static tvalue metatable_of(const GCtab *t)
     return tabref(t->metatable) ? tvalue_of_table(tabref(t->metatable)) : TVALUE_NIL;
 }
 
-/* Packs the sizes of the table's hash part and array part into one slot. The highest bit is clear, so the
- * collector treats the slot as a number. */
+/* Packs the sizes of the table's hash part and array part into one slot. An image is itself a Lua table, so
+ * the collector examines this slot. The slot's highest bit is clear, so the collector treats the slot as a
+ * number. */
 static tvalue sizes_of(const GCtab *t)
 {
     return (tvalue)t->hmask << 32 | t->asize;

@@ -316,7 +316,8 @@ static void build_pause(struct build *b, struct rt *rt, const struct co *co)
     if (pause->kind == PAUSE_LOCAL)
         receiver = busy_examine(rt, pause->to, pause->name_id).receiver;
 
-    /* A name on another node is represented by a placeholder pid, whose generation is 0. */
+    /* If the message is addressed to a name on another node, `receiver` is a placeholder pid, whose
+     * generation is 0. */
     bool is_remote_name = pause->kind == PAUSE_REMOTE && receiver.gen == 0;
     build_kstring(b, "pause", kinds[pause->kind]);
     build_kpid(b, "receiver", &rt->nodes, pause->kind == PAUSE_NONE || is_remote_name ? PID_NONE : receiver);

@@ -129,7 +129,7 @@ void budget_await_room(struct memory *h, size_t growth)
     uint64_t ticket = atomic_fetch_add_explicit(&w->sched->last_ticket, 1, memory_order_seq_cst) + 1;
     atomic_store_explicit(&w->announcement.ticket, ticket, memory_order_seq_cst);
 
-    /* While the flag `collects` is set, the waiting time does not count towards the turn's duration.
+    /* Set the flag `collects`, so that the watchdog does not count the wait towards the turn's duration.
      * relaxed: the flag publishes no other data. */
     bool was_collecting = atomic_exchange_explicit(&w->watched.collects, true, memory_order_relaxed);
     while (!has_room(h, growth * LARGE_COPIES)) {
@@ -161,10 +161,10 @@ void budget_end_turn(struct memory *h)
 /* --- following the node --- */
 
 /* Returns the soft limit for `node_bytes`, a new reading of the node's memory usage. Normally the limit
- * depends on that reading alone. The exception is a node on which less than 1/CROWDED_PART of `scale` is
- * free. There the limit falls by no more than the usage has grown since the last reading. The reason is that
- * memory which this Lua state has freed may stay resident, and the state can reuse that memory without
- * raising the usage. The exception does not apply while the usage is growing into the node's reserve. */
+ * depends on that reading alone. However, memory that this Lua state has freed may stay resident, and the
+ * state can reuse that memory without raising the usage. If less than 1/CROWDED_PART of `h->scale` (the
+ * node's memory minus a reserve) is free, the limit therefore falls by no more than the usage has grown since
+ * the last reading. This exception does not apply while the usage is growing into the reserve. */
 static size_t soft_limit(const struct memory *h, size_t node_bytes)
 {
     size_t growth = minus(node_bytes, h->node_bytes);

@@ -2,9 +2,10 @@
  * Owns:    the limits in struct memory, and the worker's claim (see budget_claim).
  * Threads: the owning worker only.
  *
- * If the option worker_memory_mb is set, the state's soft limit is constant. Otherwise the limit *follows the
- * node* (sched/headroom.h): the limit is the size that the heap would have if it took all the node's free
- * memory except a reserve. The thresholds below the soft limit then apply to the node as a whole.
+ * If the option worker_memory_mb is set, the state's soft limit (memory.h) is constant. Otherwise the limit
+ * *follows the node* (sched/headroom.h): the limit is the size that the heap would have if it took all the
+ * node's free memory except a reserve. Most thresholds are defined by their distance below the soft limit. If
+ * the limit follows the node, those thresholds therefore measure how full the whole node is.
  * sched/memory_thresholds.h gives the reason for each threshold. */
 #ifndef VM_HOOKS_BUDGET_H
 #define VM_HOOKS_BUDGET_H
@@ -36,10 +37,11 @@ void budget_claim(struct memory *h, size_t bytes);
 /* Ends the claim. Do not call this function while a value is being decoded. */
 void budget_release_claim(struct memory *h);
 
-/* Call before the heap grows by `growth` bytes at once. No Lua hook can check the limit before the new block
- * has been filled, and many workers may allocate large blocks at the same time. The first large block of a
- * turn therefore waits until the node has room both for this block and for the large blocks that other
- * workers' turns asked for earlier. The wait lasts at most LARGE_TURN_MS for each of those turns. */
+/* Call this function before the heap grows by one block of `growth` bytes. No Lua hook can check the limit
+ * before that block has been filled, and many workers may allocate large blocks (see LARGE_LEAST_BYTES) at
+ * the same time. The first large block of a turn therefore waits until the node has room both for this block
+ * and for the large blocks that other workers' turns asked for earlier. The wait lasts at most LARGE_TURN_MS
+ * for each of those turns. */
 void budget_await_room(struct memory *h, size_t growth);
 /* True if the large blocks that the last turn left as garbage must be collected at once, because other
  * workers may be waiting for that memory. */
@@ -47,8 +49,8 @@ bool budget_is_needed_back(const struct memory *h);
 /* Ends the claim, and makes other turns stop waiting in budget_await_room for this turn's large blocks. */
 void budget_end_turn(struct memory *h);
 
-/* Returns the heap size that is below the soft limit by 1/`part` of memory.scale. The result is at least
- * memory.small, so a small heap never counts as near its limit, even if other workers have filled the node's
+/* Returns a threshold for the heap's size: the soft limit minus `h->scale / part`. The result is at least
+ * `h->small`, so a small heap never counts as near its limit, even if other workers have filled the node's
  * memory. */
 size_t budget_below_limit(const struct memory *h, size_t part);
 /* Sets `survey_bytes`, the heap size at which the next survey is due. A survey (memory.c) measures how much

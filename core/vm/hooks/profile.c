@@ -44,8 +44,9 @@ static struct pid receiver_of(struct vm_shared *shared)
 static bool set_timer(const struct carrier *c, long period_ns)
 {
     struct itimerspec every = {.it_interval.tv_nsec = period_ns, .it_value.tv_nsec = period_ns};
-    /* seq_cst: pairs with profile_open. Either the function `profile` sees the new timer, or profile_open
-     * sees the process that receives the samples. */
+    /* seq_cst: pairs with profile_open. If a thread creates its timer just as profiling begins, either the
+     * function `profile` sees that timer, or profile_open sees the process that receives the samples. In both
+     * cases the timer is started. */
     bool has_timer = atomic_load_explicit(&c->has_profile_timer, memory_order_seq_cst);
     return has_timer && timer_settime(c->profile_timer, 0, &every, NULL) == 0;
 }

@@ -1,7 +1,7 @@
 /* profile.h - samples the Lua code and the C callbacks of a host's workers, for `dozor profile`.
  * Owns:    one kernel timer for each thread of the scheduler. The timer counts that thread's CPU time, and
  *          runs only while the process that receives the samples is alive.
- * Threads: the timer's own thread.
+ * Threads: each function below runs on the thread that is being sampled.
  * Fails:   if the kernel refuses to create a timer, that thread is not sampled. core.profile returns the
  *          number of unsampled threads.
  *

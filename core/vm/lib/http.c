@@ -114,8 +114,8 @@ static int open_without_links(const char *path, char *name, struct stat *status)
         folder = inner;
     }
 
-    /* Opening a FIFO or a device has side effects, so the file's type is checked before the open, and again
-     * afterwards. */
+    /* Opening a FIFO or a device has side effects, so the file's type is checked before the open. The type is
+     * checked again afterwards, because the file may have been replaced in between. */
     if (folder != -1 && fstatat(folder, path, status, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(status->st_mode))
         fd = openat(folder, path, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_NOCTTY | O_CLOEXEC);
     if (folder >= 0)

@@ -1,6 +1,7 @@
 /* metrics.c - Lua functions for the host's metrics and work (proc/work.h), and for the connection data that
- * dozor.http needs. Metrics are passed to Lua as light userdata, because they live as long as the host. The
- * series that metrics_series returns are passed as light userdata for the same reason. */
+ * dozor.http needs. Metrics are passed to Lua as light userdata, because they live as long as the host. A
+ * series is also passed as light userdata, but it stays valid only if its metric is never passed to
+ * metric_update or metric_remove, which may free a series. */
 #include <lauxlib.h>
 #include <math.h>
 

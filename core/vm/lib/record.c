@@ -61,7 +61,7 @@ struct record_json record_write_json(lua_State *L, int idx, struct buf *out)
     return (struct record_json){header_len, out->len - header_len, state_json_size(bytes, len)};
 }
 
-/* record_to_json(value) -> header or false, state, size */
+/* record_to_json(value) -> header or false, state, size (see state_json_size) */
 static int record_to_json(lua_State *L)
 {
     struct buf *out = scratch(L);

@@ -103,9 +103,9 @@ static uint64_t measure_live_heap(struct vm *vm)
         if (!is_urgent && vm->thread->now_ns < h->measure_ns)
             return h->measure_ns;
 
-        /* A turn that runs during this collection may drop objects that are already marked, and then another
-         * collection is needed. `collected_turns` is therefore set at the start of the collection, and not at
-         * its end. */
+        /* `collected_turns` lets budget_may_hold_garbage tell whether any turn has run since this collection.
+         * It is set at the start of the collection, and not at the end, because a turn that runs in between
+         * may drop objects that are already marked. Only another collection can free those objects. */
         h->collected_turns = worker_of_thread(vm->thread)->turns;
         h->measured_bytes = h->used;
         /* A cycle that has already begun may have marked objects that are garbage by now. */
@@ -123,8 +123,9 @@ uint64_t vm_idle(struct vm *vm, uint64_t idle_since_ns)
 {
     budget_release_claim(&vm->memory);
     uint64_t due_ns = measure_live_heap(vm);
-    /* While a collection is in progress, other workers keep waiting in budget_await_room for the memory of
-     * the large blocks that this worker's last turn allocated, because those blocks are about to be freed. */
+    /* Other workers may be waiting in budget_await_room because this worker's last turn allocated large
+     * blocks. budget_end_turn ends that wait. The call is delayed while a collection is in progress, because
+     * the collection is about to free those blocks. */
     if (vm->memory.cycles_left == 0)
         budget_end_turn(&vm->memory);
     return due_ns != TIME_FOREVER ? due_ns : collect_when_idle(vm, idle_since_ns);

@@ -193,7 +193,8 @@ void co_recycle(struct vm *vm, struct co *co)
 }
 
 /* resumer() -> the running coroutine, or nothing if the C stack is too full to resume another coroutine.
- * Upvalue 1 is the lowest permitted stack address, and is used only if the scheduler has no threads. */
+ * The lowest permitted stack address comes from the thread that runs the worker (sched/carrier.h). If the
+ * scheduler has no threads of its own, upvalue 1 supplies that address instead. */
 static int resumer(lua_State *L)
 {
     const struct vm *vm = G(L)->allocd;

@@ -119,8 +119,9 @@ static struct busy examine_for(const struct vm *vm, const struct co *co, const s
      * the start or stop time out. After a start timed out, the process would be started again, and would send
      * all its messages again. After a stop timed out, the process would miss the last save of its state. */
     bool is_in_a_hurry = co->phase == PHASE_INIT || pressure_has_deadline(co->proc);
-    /* A starting or stopping process never pauses for a vacant name on this node. The supervisor that will
-     * start the name's next owner may first be waiting for this process to finish starting or stopping. */
+    /* A starting or stopping process never pauses for a vacant name on this node, that is, a name whose owner
+     * has exited in a planned restart (proc/vacancy.h). Before the supervisor starts the name's next owner,
+     * it may have to wait for this very process to finish starting or stopping. */
     bool is_vacancy = pause->kind == PAUSE_LOCAL && pid_is_none(busy.receiver);
 
     if ((is_in_a_hurry && (!busy.is_nearly_full || is_vacancy)) || waits_for_sender(vm, busy, co))
@@ -137,10 +138,11 @@ static void wait_for_check(struct vm *vm, struct co *co, struct pid receiver, ui
     const struct slot *slot = co->pause.kind == PAUSE_LOCAL ? table_slot(table, receiver.slot) : NULL;
     table_set_awaited(co->proc->slot, AWAITED_IN_PAUSE | (slot ? slot->index : 0));
 
-    /* A pause counts as progress, so that other processes that send to the paused process do not consider
-     * that process stuck. However, a pause does not count as progress if table_follow_waits finds no end to
-     * the chain of processes that wait for each other. Processes that pause for each other in a cycle that
-     * waits_for_sender has missed will therefore count as stuck eventually, and their pauses then end. */
+    /* A process that makes no progress eventually counts as stuck, and its senders then stop pausing for it
+     * (cluster/busy.h). To prevent that while this process is merely pausing, the pause counts as progress.
+     * The exception is a chain of waiting processes in which table_follow_waits finds no end. Such a chain
+     * may be a cycle of pauses that waits_for_sender has missed. The processes in the cycle must eventually
+     * count as stuck, so that their pauses end. */
     if (slot && table_follow_waits(table, slot, 0))
         table_count_progress(co->proc->slot);
 
@@ -157,9 +159,9 @@ static bool begin(struct vm *vm, struct pause pause)
 
     /* The pause ends when the queue is shorter than `pause.length`. If each sender continued as soon as one
      * message was taken, a nearly full mailbox would stay nearly full, and the latest sender would get every
-     * free place. If a local mailbox is nearly full, the sender therefore waits until a second message has
-     * been taken. A sender to another node always waits for a second message, because the length that the
-     * other node has announced does not include the sender's own message.
+     * free place. If a local mailbox is nearly full, the sender therefore waits until the receiver has taken
+     * two messages. A sender to another node always waits until two messages have been taken, because the
+     * length that the other node has announced does not include the sender's own message.
      *
      * The router has not counted the sender's message yet, and may forward it at once. A sender to the router
      * therefore waits only while the router's queues are longer than they were before the send. */
@@ -222,9 +224,9 @@ static bool has_unread_messages(const struct vm *vm, struct pid pid)
     return slot && table_messages(slot) > 0;
 }
 
-/* Returns the time limit of a pause. Unless the sender has a deadline, there is no limit while the queue is
- * nearly full. With a limit, each sender that reached the limit would add a message, and many senders would
- * overflow the queue. An unlimited pause still ends when the receiver counts as stuck. */
+/* Returns the time limit of a pause. While the queue is nearly full, only a sender that has a deadline gets a
+ * limit. If all senders had one, each of them would add a message when its time ran out, and together they
+ * could overflow the queue. An unlimited pause still ends when the receiver counts as stuck. */
 static uint64_t longest_pause_ms(const struct co *co, bool is_nearly_full)
 {
     if (pressure_has_deadline(co->proc))
@@ -232,8 +234,9 @@ static uint64_t longest_pause_ms(const struct co *co, bool is_nearly_full)
     if (is_nearly_full)
         return TIME_FOREVER;
 
-    /* A pause for a receiver on another node may last longer, because that node needs a moment to report that
-     * the receiver is slow. */
+    /* The usual limit is BUSY_SLOW_MS, the time after which a receiver counts as slow (cluster/busy.h). The
+     * limit is longer for a receiver on another node, because that node needs a moment to report that the
+     * receiver is slow. */
     return co->pause.kind == PAUSE_REMOTE ? BUSY_SLOW_MS + SHORT_PAUSE_MS : BUSY_SLOW_MS;
 }
 

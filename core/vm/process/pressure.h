@@ -5,7 +5,8 @@
  * - a mailbox or a vacant name on another node (cluster/busy_mailboxes.h);
  * - the queues of the worker's router (routing/router.lua).
  * Owns:    struct pause of each coroutine, and the field `awaited` of each slot.
- * Threads: the sender's worker. Values that this module reads from other workers' slots are only hints.
+ * Threads: the sender's worker. This module also reads the slots (proc/table.h) of processes on other
+ *          workers, and treats those values only as hints.
  * Fails:   never. Without a pause, a full mailbox drops messages as usual. */
 #ifndef VM_PROCESS_PRESSURE_H
 #define VM_PROCESS_PRESSURE_H

@@ -281,8 +281,8 @@ void release_know_luv(lua_State *L)
     while (lua_next(L, LUA_REGISTRYINDEX)) {
         const char *name = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "";
         bool is = lua_istable(L, -1) && (strncmp(name, "uv_", 3) == 0 || strncmp(name, "luv_", 4) == 0);
-        /* luv's types are registered as needing no garbage collection, except for uv_dir, because a directory
-         * handle that the script has dropped stays open until its finaliser runs. */
+        /* Register luv's types, so that is_harmless accepts their userdata. The type uv_dir is left out,
+         * because a directory handle that the script has dropped stays open until its finaliser runs. */
         if (is && strcmp(name, "uv_dir") != 0)
             add_own(vm, (uint64_t)(uintptr_t)lua_topointer(L, -1));
         lua_pop(L, 1);

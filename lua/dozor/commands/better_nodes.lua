@@ -125,8 +125,8 @@ local function take_room(plan, child, node)
   if child.room_needed > 0 then plan.loads[node].room = plan.loads[node].room - child.room_needed end
 end
 
---- Chooses the destination of a child that has a weight, for a drain. Returns nil if the child stays, for
---- example because no other node has room for it.
+--- Chooses the node to which `dozor drain` moves a child that has a weight. Returns nil if the child must
+--- stay on its node, for example because no other node has room for it.
 ---@param plan table empty before the first call, and the same for all children of the supervisor
 ---@param child { id: string, node: string, room_needed: integer }
 ---@return string?

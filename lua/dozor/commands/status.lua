@@ -73,8 +73,8 @@ end
 ---@param client dozor.control.Client
 function M.status(client)
   local report = report_for(client)
-  -- Only `dozor status` changes the state to "starting". Alerts and events do not use this state, because a
-  -- normal start of the cluster should not trigger an alert or an event.
+  -- The report's state becomes "starting" only here, in `dozor status`. Alerts and events do not use this
+  -- state, because a normal start of the cluster should not trigger an alert or an event.
   if report.state == "healthy" and reports.is_starting(report) then report.state = "starting" end
   if client.options.json then
     client.json(report)

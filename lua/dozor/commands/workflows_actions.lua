@@ -22,9 +22,9 @@ local QUERY_MS = 10 * 60 * 1000 -- one page may need a scan of all records
 local PROGRESS_MS = 2000
 local LISTED = 20
 local MAX_LOST_CALLS = 100 -- in a row; the cluster is then unlikely to answer the others
--- The most bytes of an error message that are shown. When a workflow refuses an action, the message may
--- contain a step's name and a signal's name, of up to 100 bytes each, followed by advice for the operator.
--- The limit is large enough to show that advice.
+-- An error message is truncated to this many bytes when it is shown. When a workflow refuses an action, the
+-- message may contain a step's name and a signal's name, of up to 100 bytes each, followed by advice for the
+-- operator. The limit is large enough to show that advice.
 local ERROR_BYTES = 400
 
 local UNFINISHED, FAILED, STUCK = workflow_records.UNFINISHED, workflow_records.FAILED, workflow_records.STUCK

@@ -1,8 +1,9 @@
---- capacity.lua - adds the weights of this node's units to the node's load (core/proc/table.h).
+--- capacity.lua - adds the weights of this node's units to the node's load (core/proc/table.h). A *unit* is a
+--- shared child or tree that fails over as a whole (units.lua).
 ---
 --- Each node decides for itself whether a unit fits, so placements from several nodes at once cannot exceed a
---- capacity. A unit's weight is counted from before its record is claimed until after the record is released,
---- so the unit keeps its room across restarts.
+--- capacity. The node adds a unit's weight before it claims the unit's record in the store, and subtracts the
+--- weight only after releasing the record. The unit therefore keeps its room across restarts.
 ---
 --- A node that agrees to receive a moving unit *reserves* room for that unit. Without reservations, the node
 --- would agree to every unit that a draining node offers, even if those units do not fit together. A unit
@@ -18,10 +19,10 @@ local MAX_WEIGHT = 1e9 -- as in core/proc/table.h
 
 local reservations = {} ---@type table<string, { weight: integer, from: string }> by the unit's key
 
---- Returns a child's weight. The weight comes from the child's listed spec, from the supervisor's template,
---- or, for a child that is added at run time, from the spec in the parameter `with`. The share (this node's
---- part of the shared supervisor) has not validated `with` yet, so the weight may be invalid. An invalid
---- weight counts as 0.
+--- Returns a child's weight. The weight comes from the child's entry in the supervisor's spec, or else from
+--- the supervisor's template. If neither exists, the child is being added at run time, and the parameter
+--- `with` is its spec. The share (this node's part of the shared supervisor) has not validated `with` yet, so
+--- the weight may be invalid. An invalid weight counts as 0.
 ---@param registration dozor.coordinator.Registration
 ---@param id string|false
 ---@param with? any[]|dozor.ChildSpec
@@ -72,9 +73,9 @@ end
 --- room is freed when the unit is removed.
 ---@param key string
 ---@param weight integer
----@param is_blind? boolean true if the start skips the look-up of the record. Such a start does not use the
----   reservation, because its claim fails if the unit is still on its old node. The reservation is kept for
----   a later start
+---@param is_blind? boolean true if this node will claim the unit's record without looking it up first. That
+---   claim fails if the unit is still on its old node, so the reservation is left unused for a later attempt
+---   to start the unit
 ---@return dozor.Error?
 function M.take(key, weight, is_blind)
   local reservation = not is_blind and reservations[key]

@@ -260,8 +260,10 @@ immediate.forget_registration = registrations.forget
 ---@return { cause: dozor.Error? }
 function waiting.refusal(request) return { cause = units.refusal_of_move(request) } end
 
--- `cancel_reservations` runs as a task, because tasks begin in the order of their requests. As an immediate
--- operation, it could overtake the "refusal" request that reserves the room.
+-- `waiting.refusal` may reserve room for a unit that is to move here (capacity.lua), and
+-- `cancel_reservations` frees that room. The cancellation runs as a task too, because tasks begin in the
+-- order of their requests. As an immediate operation, the cancellation could run before the room was
+-- reserved.
 waiting.cancel_reservations = capacity.cancel
 waiting.place_listed = directory.place_listed
 waiting.start = directory.start_for_peer

@@ -457,7 +457,8 @@ end
 
 --- Starts the unit on this node without looking up its record first. If the claim is refused, the outcome's
 --- field `seen` holds the result of a look-up of the record. Returns nil if this node has no room for the
---- unit, because the unit is then probably running on another node already.
+--- unit, and the caller then looks the record up. An earlier start probably found no room here either, and
+--- placed the unit on another node.
 ---@return dozor.coordinator.Outcome?
 local function start_blindly(request)
   request.progress.token = "blind"

@@ -8,10 +8,11 @@
 --- candidate's `used_at`. If the first candidate has been used since then, it replies with the time of its
 --- last use, and is put back into the heap with that time.
 ---
---- Each start of a child that needs room runs its own search for a candidate. At most MAX_SEARCHES searches
---- run at once, and the other starts wait in line. The limit has two reasons. First, concurrent searches take
---- turns, so in a large burst no search would end until all searches had made their attempts. Second, the
---- requests to sleep could queue up for longer than REPLY_MS, and idle children would then count as busy.
+--- Whenever a child needs room in order to start, that start runs its own search for a candidate. At most
+--- MAX_SEARCHES searches run at once, and the other starts wait in line. The limit has two reasons. First,
+--- concurrent searches take turns, so in a large burst no search would end until all searches had made their
+--- attempts. Second, a child that does not answer a request to sleep within REPLY_MS counts as busy. With too
+--- many requests queued, even idle children would answer too late.
 
 local core = require "dozor.core"
 local claims = require "dozor.coordinator.claims"
@@ -146,10 +147,10 @@ local function evict_one(name)
   return has_room, attempts
 end
 
---- Called when a search has ended. Normally lets the next start in line begin its search. However, the failed
---- searches may together have made at least as many requests to sleep as the supervisor has children on this
---- node. Further searches would then only ask the same children again, so this function refuses all starts in
---- line.
+--- Called when a search has ended. Normally lets the next start in line begin its search. The exception
+--- depends on `futile_attempts`, which counts how often searches have tried a child in vain since the last
+--- success. Once that count reaches the number of the supervisor's children on this node, further searches
+--- would only try the same children again. This function then refuses all the starts in line.
 ---@param searches dozor.coordinator.Searches
 local function pass_on(searches, name)
   local line = searches.line

@@ -236,8 +236,9 @@ function M.on_down(ref, reason)
   if not claim then return end
   by_monitor[ref] = nil
 
-  -- A process that exited before it got its record has run no code, so its exit does not count as a crash.
-  -- The record stays marked as crashed only if it was already marked before this claim.
+  -- The reason `noproc` means that the process exited before it got its record (see `grant`). The process has
+  -- then run no code, so its exit must not count as a crash. Releasing the claim marks the record as crashed
+  -- if `has_run` is true, so keep `has_run` true only if the record had that mark before this claim.
   if reason == "noproc" then claim.has_run = claim.follows_crash end
 
   local _, must_clean_up = claims.step(claim, "exit", reason)

@@ -226,8 +226,8 @@ function M.on_down(ref)
   units.on_supervisor_down(registration)
 end
 
---- Waits until a scan (scan.lua) has tried to start the unit, or until FIRST_SCAN_MS have passed. Meanwhile
---- the unit stays in `scan.unstarted`, so it is reported as pending.
+--- Waits for FIRST_SCAN_MS, which gives a scan (scan.lua) time to try to start the unit. Meanwhile the unit
+--- stays in `scan.unstarted`, so it is reported as pending.
 local function await_scan(key, registration)
   local deadline = core.now() + FIRST_SCAN_MS
   while core.now() < deadline and me.registrations[registration.name] == registration do

@@ -619,9 +619,9 @@ function M.missing()
   return missing
 end
 
---- Returns the children that this node cannot start because no node matches their `where`, or because no node
---- has room for them. If no node matches the `where` of a supervisor whose whole tree is one unit, the result
---- lists all children of that supervisor.
+--- Returns the children that this node cannot start because no node matches the `where` of their node
+--- selector, or because no node has room for them. If a supervisor's whole tree is one unit, and no node
+--- matches that supervisor's `where`, the result lists all children of the supervisor.
 ---@param name string the supervisor's name
 ---@return dozor.ChildRecord[]
 function M.unmatched(name)

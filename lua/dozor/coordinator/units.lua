@@ -1076,9 +1076,10 @@ function M.leave_to_scan(request, full_nodes)
   local child = registration and registration.children[request.id]
   if not child or child.is_temporary then return false end
 
-  -- Marking the record requires claiming it. Requests to start the unit are sent to the node that holds the
-  -- record. This node may therefore claim the record only if the selector has chosen this node, which is the
-  -- case if this node is in `full_nodes`.
+  -- Marking the record requires claiming it. While this node holds the record, requests to start the unit are
+  -- sent here, whichever node the selector would choose. This node may therefore claim the record only if the
+  -- selector has chosen this node. Every node in `full_nodes` was chosen by the selector, and then declined
+  -- the unit.
   if (store.try("look_up", key) or {}).desired_state == "always" then return true end
   local can_claim = me.registrations[request.name] == registration and me.is_ready and not claims.get(key)
   if not (can_claim and util.contains(full_nodes, core.node())) then return false end

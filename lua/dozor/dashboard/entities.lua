@@ -232,7 +232,8 @@ end
 M.search = or_text(search)
 
 --- Refuses a condition that could reveal a redacted value through repeated searches. Any string may contain a
---- redacted value, such as the password in a URL, so strings can be compared only for equality.
+--- redacted value, such as the password in a URL. A binary search with < or > would reveal such a string, so
+--- strings can be compared only for equality.
 local function refuse_secrets(field, operator, value)
   local within
   for name in field:gmatch "[^.]+" do
@@ -249,8 +250,8 @@ local function refuse_secrets(field, operator, value)
   end
 end
 
---- Parses the text of a search box, which may be blank. Returns its conditions, and the same conditions
---- written as values of --where.
+--- Parses the text of a search box, which may be blank. Returns the conditions in that text, and the same
+--- conditions written as values of the command-line option --where.
 ---@param line? string
 local function conditions_of(line)
   if not (line or ""):find "%S" then return {}, {} end

@@ -160,8 +160,8 @@ local function check_shared(add, all, is_restarting, without_room)
 
   local count = all.missing - without_room
   if count > 0 and not awaits_start then
-    -- If the first missing child fits on no node, `check_room` has already reported that child, so refer to
-    -- the supervisor instead.
+    -- The problem normally cites the first missing child. If that child fits on no node, `check_room` has
+    -- already reported it, so the problem cites the supervisor instead.
     if errors.unplaced_weight(first.cause) then first = { path = all.path } end
     local cause = first.cause and text.line(text.cause(first.cause), 80) or "always on, but not running yet"
     local what = ("%s: %s"):format(shared_view.missing_text({ first_missing = first }, count), cause)

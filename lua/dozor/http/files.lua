@@ -130,7 +130,8 @@ local function open(folder, name)
 end
 
 --- Like `open`, but only for the usual case: a regular file whose path below the folder has no symbolic link.
---- `name` is then the file's real path, so the resolved path needs no second check.
+--- Returns nil in any other case. Without symbolic links, `name` is the file's real path below the folder, so
+--- this function need not check the resolved path with `is_inside`.
 local function open_plain(folder, name)
   -- A file whose name contains ".db" may belong to an SQLite store, and must then not be served. Leave such a
   -- file to `open`, which checks whether it belongs to a store.

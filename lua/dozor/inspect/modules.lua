@@ -20,8 +20,10 @@ end
 --- Lists the modules and behaviour files that this worker has loaded. Returns three results: a list of the
 --- values that these files have returned; a table that maps each value to its file's title (the name shown to
 --- the operator); and a function that adds an entry to both the list and the table. dozor's own modules have
---- `false` instead of a title. They come first in the list, so any memory that they share with a user's file
---- is attributed to dozor.
+--- `false` instead of a title.
+---
+--- Memory that several values share is attributed to the first of them in the list (`core.weigh`). dozor's
+--- own modules come first, so any memory that they share with a user's file is attributed to dozor.
 local function list_files()
   local values, title_of, users = {}, {}, {}
 

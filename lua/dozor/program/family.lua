@@ -78,8 +78,8 @@ end
 local last_scan = { groups = {}, at = -math.huge }
 
 --- Returns the pids that a recent scan of /proc has found in a process group. The programs of a worker share
---- one scan. A scan is reused for only half of MEMORY_INTERVAL_MS, so each check of a program's max_memory_mb
---- uses a scan that was made after the previous check.
+--- one scan. A program's max_memory_mb is checked every MEMORY_INTERVAL_MS. A scan is reused for only half of
+--- that time, so each check uses a scan that was made after the previous check.
 local function recent_members(group)
   if dozor.now() - last_scan.at >= M.MEMORY_INTERVAL_MS / 2 then
     last_scan = { groups = scan_groups(), at = dozor.now() }

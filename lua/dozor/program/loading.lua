@@ -15,9 +15,10 @@ local M = {}
 ---@return string
 local function reporter_name(owner) return "dozor.loading " .. tostring(owner) end
 
---- Maps the pid of each owner on this worker to the set of `has_read` functions that the owner's reporter
---- calls. Each set has weak keys, so that the functions of ended programs can be collected. Otherwise a set
---- could grow without limit, because a behaviour that wraps `program` may start any number of programs.
+--- Maps the pid of each owner on this worker to the set of functions that the owner's reporter calls. Each
+--- function returns whether one program has read from its input. Each set has weak keys, so that the
+--- functions of ended programs can be collected. Otherwise a set could grow without limit, because a
+--- behaviour that wraps `program` may start any number of programs.
 ---@type table<dozor.Pid, table<(fun(): boolean), true>>
 local checks_of = {}
 

@@ -50,7 +50,7 @@ end
 function M.predict(steps)
   local weighted = {}
   -- A child frees its room on its current node when it moves. A child also frees that room when it restarts,
-  -- unless the child is a unit of a shared supervisor.
+  -- unless the child belongs to a shared supervisor.
   local gives_up_room = {}
   for _, step in ipairs(steps) do
     for _, change in ipairs(step.changes) do

@@ -36,8 +36,9 @@ export function actionBar(scope, offers) {
     const plan = await prepare()
     return { ...plan, phase: plan.result ? 'done' : 'asking' }
   })
-  // Ignore the second click of a double click. That click may come before the page is redrawn, or may land on
-  // a confirmation button that has just appeared.
+  // Ignore the second click of a double click. If that click came before the page was redrawn, it would run
+  // the action twice. If it landed on a confirmation button that had just appeared, it would confirm the
+  // action by accident.
   const confirm = event => { if (action.phase === 'asking' && event.detail < 2) perform(action) }
   const buttons = action.phase === 'asking'
     ? [h('span', { class: 'question' }, action.question), h('button', { key: 'yes', class: 'yes', onclick: confirm }, action.yes),

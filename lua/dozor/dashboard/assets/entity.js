@@ -108,8 +108,8 @@ const historyRow = row => h('li', { key: row.seq }, h('time', {}, clock(row.at))
 const pages = pager()
 
 /**
- * Shows a child's history. A child that saves its state but has no history gets a note that says so. Other
- * children get no such note.
+ * Shows a child's history. If a child that saves its state has no history, shows a note that says so. The
+ * note is left out for a child that does not save its state.
  */
 function historyCard(path, { node, behavior }) {
   const { reply, fault } = history.get({ of: path, node, after: pages.cursor(path) })

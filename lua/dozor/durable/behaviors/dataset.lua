@@ -26,7 +26,9 @@ local spawn = require "dozor.runtime.spawn"
 
 local M = { version = 1, durable = { "value" } }
 
-local POLL_MS = 5000 -- the child answers each poll within this time, even if nothing has changed
+-- Each worker keeps its copy current with a *poll*, a call that the dataset's process (the *child*) answers
+-- when the value has changed, or within POLL_MS.
+local POLL_MS = 5000
 local CALL_MS, RETRY_MS = 2 * POLL_MS, 500
 local IDLE_MS = 60000 -- a copy is dropped after a whole period of this length without a read
 -- The child sends this message to itself when it is time to answer the waiting polls. Clients cannot forge

@@ -104,10 +104,13 @@ local function listed_in_missed_roots(word)
 end
 
 --- Returns what this node remembers about `args.word`, the id or path of a child or supervisor that no longer
---- exists. In the result, `ended` describes the exit of a supervisor above that child or supervisor, and
---- `events` has the events of the children that match `args.word`. `withdrawn` is the first component of the
---- path, if that component names a shared supervisor that has stopped on this node. `listed` has the matching
---- children from the specs of supervisors that have exited.
+--- exists. The result has these fields:
+---   - `ended` describes the exit of the supervisor at that path, or else of the nearest supervisor above it
+---     that has exited.
+---   - `events` has the events of the children that match `args.word`.
+---   - `withdrawn` is the first component of the path, if that component names a shared supervisor that has
+---     stopped on this node.
+---   - `listed` has the matching children from the specs of supervisors that have exited.
 ---@param args { word: string, limit: integer }
 ---@return { events: dozor.Event[], ended: dozor.inspect.EndedRoot?, withdrawn: string?, listed: table[] }
 function M.departed(args)

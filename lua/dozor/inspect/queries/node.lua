@@ -190,8 +190,8 @@ end
 ---@field dropped? integer
 ---@field series { labels: string[], cells: number[] }[]
 
--- True once `M.metrics` has created the gauge dozor_node_load. From then on, the gauge must be updated even
--- if the load returns to 0.
+-- True once `M.metrics` has created the gauge dozor_node_load, which it does only if the node has a load or a
+-- capacity. From then on, the gauge must be updated even if the load returns to 0.
 local has_had_load = false
 
 --- Returns the metrics of the servers, the store and the program. Only a shared store's lease can expire.

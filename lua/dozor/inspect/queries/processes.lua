@@ -147,7 +147,8 @@ end
 
 --- Returns the top processes, ranked by mailbox, memory, handled (messages per second) or cpu. An external
 --- program's usage is attributed to the process that runs the program. In a ranking by memory, the result's
---- field `modules` has the sizes of the large modules, in bytes.
+--- field `modules` says how many bytes each large Lua module or behaviour file keeps alive
+--- (inspect/modules.lua).
 ---@param args { by: string, limit: integer }
 ---@return { count: integer, list: dozor.inspect.RankedProcess[], silent: integer, modules: table? }
 function M.processes(args)

@@ -51,7 +51,9 @@ end
 
 local function report(objection)
   if not one_file.note_obstacle(objection.cause) then return end
-  -- No warning is needed if the child can run on the node that has the file.
+  -- If `objection.holder` is a node that has the file, the child that needs the file can run on that node, so
+  -- no warning is needed. `holder` may instead name a node that uses PostgreSQL, and then the warning is
+  -- logged.
   if objection.holder and not peer_stores.postgres_peers[objection.holder] then return end
   log.warn("this node cannot save state", { cause = objection.cause })
 end
@@ -63,8 +65,9 @@ function M.is_connecting()
   return is_early and #peer_stores.connected_peers() + 1 < expected_nodes.count()
 end
 
---- Checks whether this node may create the file now, without creating it or asking to create it. Returns the
---- reason why the node must not create the file, or nil if there is no objection.
+--- Checks whether this node may create the file now. The peers may be asked what they know about the file,
+--- but are not asked for permission to create it. Returns the reason why this node must not create the file,
+--- or nil if there is no objection.
 ---@param root string the path of the root supervisor that needs the file
 ---@return dozor.store.Objection?
 function M.probe(root)
@@ -84,9 +87,9 @@ function M.probe(root)
   return objection
 end
 
---- Asking to create the file has a lasting effect: each peer remembers the asking node, and will not create
---- the file itself without first getting an answer from that node. This node therefore asks only after
---- `probe`, which has no such effect, has found no objection.
+--- Asking for permission to create the file has a lasting effect: each peer remembers the asking node, and
+--- will not create the file itself without first getting an answer from that node. This node therefore asks
+--- for permission only after `probe`, which has no such effect, has found no objection.
 local function try_to_create(root)
   local objection = M.probe(root)
   if objection or not one_file.obstacle() then return objection end

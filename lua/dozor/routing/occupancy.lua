@@ -127,7 +127,8 @@ function M.admits(route)
   if total - returned < LIMIT then return true end
   if route and route.is_stuck then return false end
 
-  -- Some senders cannot pause, so the messages for a single address must be kept from filling the reserve.
+  -- Some senders cannot pause, and could fill the whole reserve with messages for one address. The size of
+  -- each route is therefore limited too.
   local own_size = route and (route.size or 0) - (route.returned_size or 0) or 0
   return total - returned < LIMIT + RESERVE and own_size < RESERVE * 7 / 8
 end

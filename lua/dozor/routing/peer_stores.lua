@@ -21,7 +21,8 @@ local M = {}
 
 M.PATIENCE_MS = 1000 -- how long a reply may wait for a frozen peer, or for the lease
 
---- The call to "@file_facts", which replies with a dozor.store.FileFacts.
+--- The message that a node sends to a peer's process "@file_facts" (`report_file`) to ask about the cluster's
+--- file. The reply is a dozor.store.FileFacts.
 ---@class dozor.routing.FileQuestion
 ---@field creator? string the asking node, which will create the file unless a node objects
 ---@field root? string the path of the root supervisor that needs the file
@@ -108,9 +109,9 @@ local function own_facts(question)
   if question.store_id then compare_files(question.holder, question.store_id) end
   if question.creator and not one_file.is_here() then one_file.note_asker(question.creator) end
 
-  -- When this node creates the file, `is_creating` turns false only after `is_here` has turned true. Read
-  -- `is_creating` first. In the opposite order, both reads could return false if the creation finished
-  -- between them.
+  -- Read `one_file.is_creating` before `one_file.is_here`. When this node creates the file, `is_creating`
+  -- turns false only after `is_here` has turned true. In the opposite order, both reads could return false if
+  -- the creation finished between them.
   local is_creating = one_file.is_creating()
   if one_file.is_here() then
     return { has_file = true, is_user = question.user and M.uses_own_file(question.user) }
@@ -147,10 +148,12 @@ end
 
 local function has_file() return one_file.APPLIES and one_file.is_here() end
 
---- If this node has the SQLite file, tells the peer so. Also notes whether the peer uses PostgreSQL. A peer
---- on PostgreSQL would start any child, even one whose state is in the SQLite file. If the peer uses
---- PostgreSQL and `is_file_in_use` is true, this node therefore takes a lease in the file, which keeps the
---- peer from getting a lease.
+--- If this node has the SQLite file, tells the peer so. Also notes whether the peer uses PostgreSQL.
+---
+--- A peer on PostgreSQL would start any child, even one whose state is in the SQLite file. To prevent that,
+--- this node takes a lease in the file if the peer uses PostgreSQL and `is_file_in_use` is true. The peer
+--- then sees that the cluster uses another store, and does not take the lease that it needs to start such
+--- children (coordinator/lease_driver.lua).
 local function greet(node)
   local facts =
     M.facts_of(node, has_file() and { holder = core.node(), store_id = one_file.store_id() } or {})

@@ -78,9 +78,10 @@ end
 --- limits the number of processes that exist but have not run yet.
 local HELPERS_AT_ONCE = 64
 
---- Starts `count` internal processes on this worker, each of which runs `fn`. Waits only for the starts of
---- the first process and of each batch's last process, and raises their errors. Any other process can start
---- late, because it waits for the code of `dozor.every_worker`, or can fail to start without a report.
+--- Starts `count` internal processes on this worker, each of which runs `fn`. Waits only until the first
+--- process and the last process of each batch have started, and raises an error if one of those fails to
+--- start. If any other process fails to start, the failure is not reported. Such a process may also start
+--- after this function has returned, if the process has to wait for the code of `dozor.every_worker`.
 ---@param fn function
 ---@param count integer
 function M.helpers(fn, count)

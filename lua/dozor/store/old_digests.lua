@@ -70,7 +70,7 @@ function M.may_differ(value)
   return next(hosts) ~= nil
 end
 
---- Whether an earlier version may have saved this digest for the value.
+--- True if dozor 1.2.0 or earlier may have computed `digest` for `value`.
 ---@param digest? integer
 ---@param value any
 ---@param digest_of? fun(known_hosts: dozor.core.KnownHosts): integer computes the digest of a state or of a

@@ -228,9 +228,9 @@ function M.store_id()
   return (require("dozor.store.sqlite.engine").read_file(path_of "", core.store_prefix, read_id))
 end
 
---- Records in NAME.db.here that the SQLite file has been opened, so that no new file is created if this one
---- is deleted. Also records this node's id and the file's identity line there, so that another machine can
---- recognise a copy.
+--- Adds the line "opened" to NAME.db.here. With that line, the note is valid only while the SQLite file
+--- exists, so the note does not let a node create a new file if this one is deleted. Also adds this node's
+--- "by" line and the file's "as" line, so that another machine can recognise a copy of the file.
 function M.note_opened()
   local old = M.APPLIES and patiently(read, ".here")
   if not old then return end

@@ -79,8 +79,9 @@ local function export(value, numbers)
   return shape
 end
 
---- Wraps a stub's `init`. The wrapper stores the state in `held`, and returns the state's index in `held`. If
---- the wrapper returned the state itself, the process would get a copy, and the changes that the stub's other
+--- Wraps the `init` of a stub that may replace a C behaviour, so that the state that `init` returns stays in
+--- the test's Lua state. The wrapper stores that state in `held`, and returns its index. If the wrapper
+--- returned the state itself, the behaviour's process would get a copy, and the changes that the stub's other
 --- callbacks make to the state would be lost.
 local function holding_state(init)
   return function(...)

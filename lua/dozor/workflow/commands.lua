@@ -80,7 +80,8 @@ local function digest_of(list, supervisor, known_hosts)
   return digest
 end
 
---- Whether an earlier version of dozor may have saved this hash for the command's arguments.
+--- True if dozor 1.2.0 or earlier may have computed `hash` for the command's arguments. Those versions hashed
+--- some pids and refs differently (store/old_digests.lua).
 ---@param command dozor.workflow.Command
 ---@param hash integer
 ---@return boolean

@@ -449,11 +449,11 @@ local function unknown_step(journal, name)
   }
 end
 
---- Returns the error for a retry that needs the option `signals` but lacks it. The option says whether the
---- new run gets the signals that the steps to be repeated took in the failed run, and is needed if there are
---- any such signals. The option has no default, because the right choice depends on the signal. For example,
---- the new run must receive a payment signal again, but an approval may have been meant only for the failed
---- run's results.
+--- Returns the error for a retry that needs the option `signals` but lacks it. A retry repeats some steps of
+--- the failed run. If those steps took any signals, the option must say whether the new run gets these
+--- signals again. The option has no default, because the right choice depends on the signal. For example, the
+--- new run must receive a payment signal again, but an approval may have been meant only for the failed run's
+--- results.
 local function undecided_signals(name, taken)
   local others = taken[2] and (" and %d more"):format(#taken - 1) or ""
   local text = "a retry from the step '%s' would discard the signal '%s'%s, which the failed run has taken; "

@@ -63,9 +63,10 @@ function M.new(now)
 end
 
 --- A workflow can receive messages before it is started. Returns the time at which the workflow and its
---- messages are deleted if the workflow is still not started. Like a finished workflow, an unstarted workflow
---- is kept for the longer of two periods: the current `keep_ms`, and the `keep_ms` that applied when its last
---- message came.
+--- messages are deleted if the workflow is still not started. That time is the arrival of the last message
+--- plus the longest of three periods: the current `keep_ms`, the `keep_ms` that applied when that message
+--- arrived, and EARLY_MS. A finished workflow is likewise kept for the longer of its current and its earlier
+--- `keep_ms`.
 ---@param run dozor.workflow.Run
 ---@param keep_ms? number nil keeps the workflow
 ---@return number
@@ -247,10 +248,9 @@ function M.begin_next_run(decision, input, version, waiting)
   end
 end
 
---- Translates a signal number of the current run into the numbering of the next run, in which
---- `begin_next_run` renumbers the waiting signals. Returns the new number of the last waiting signal whose
---- current number is at most `number`. If there is no such signal, the result is one less than the first new
---- number.
+--- `number` marks the last signal that arrived before a cancellation. `begin_next_run` renumbers the waiting
+--- signals, starting at `run.last_signal + 1`. Returns the mark in that new numbering, so that the same
+--- waiting signals still precede the cancellation.
 local function renumbered(run, waiting, number)
   local count = 0
   for _, signal in ipairs(waiting) do
@@ -293,9 +293,9 @@ function M.begin_rerun(decision, old, rows, request)
   append(decision, { type = "retry", from = request.name, signals = request.signals })
 
   -- If the retried step ran a list of children and only some of them succeeded, the results of the successful
-  -- children are kept. The code below then makes that step the current step, with the hash of its old
-  -- arguments, so the replay must pass the same list. Otherwise, a changed list would get results that were
-  -- computed for other inputs.
+  -- children are kept. Those results are valid only for the same list of children. The code below therefore
+  -- makes that step the current step, with the hash of its old arguments, so that the replay reports a
+  -- mismatch if the workflow's code passes a different list.
   local batch = old:partial_batch(assert(request.name))
   if not batch then return end
   run.step, workflow.step = steps.new(batch, decision.now), batch.name

@@ -494,9 +494,9 @@ local function hide_environments()
 end
 ---@diagnostic enable: duplicate-set-field
 
---- Wraps `searcher`, so that the worker is pinned to its OS thread when `searcher` finds a C module.
---- `require` cannot do this check, because another searcher may have wrapped the C module's loader in a Lua
---- function.
+--- Wraps `searcher`, one of Lua's searchers for C modules, so that the worker is pinned to its OS thread when
+--- `searcher` finds a module. `require` itself cannot tell whether a module is written in C, because another
+--- searcher may have wrapped the C module's loader in a Lua function.
 local function pinning(searcher)
   return function(name)
     local found = searcher(name)

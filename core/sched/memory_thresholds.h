@@ -18,7 +18,7 @@
  * readings miss. */
 #define RESERVE_PART 32u
 /* The minimum size of the reserve. A small node needs this minimum, because its threads fill pages as fast as
- * a large node's threads do. */
+ * a large node's threads do. headroom_scale caps this minimum at an eighth of the node's limit. */
 #define RESERVE_LEAST_BYTES (8u << 20)
 /* When only this part of the scale is free (85 % of the node's limit is in use), a worker surveys its heap,
  * and a server stops accepting connections and stops reading ahead on its open connections. The worker and

@@ -166,12 +166,14 @@ describe("what the script sets up", function()
 
   it("includes a function of dozor.every_worker that uses call_all", function()
     dozor.every_worker(function()
-      local _, errors = dozor.call_all({ "absent 1", "absent 2", "absent 3", "absent 4" }, "hello")
-      local codes = {}
-      for _, err in pairs(errors) do table.insert(codes, err.code) end
-      rawset(_G, "SPEC_CODES", codes)
+      local names, answered = {}, 0
+      for i = 1, 300 do names[i] = "absent " .. i end
+      for _, err in pairs(select(2, dozor.call_all(names, "hello", 60000))) do
+        if err.code == "noproc" then answered = answered + 1 end
+      end
+      rawset(_G, "SPEC_ANSWERED", answered)
     end)
-    equal(elsewhere "return SPEC_CODES", { "noproc", "noproc", "noproc", "noproc" })
+    equal(elsewhere "return SPEC_ANSWERED", 300)
   end)
 
   it("gets false, not nil, for an upvalue of dozor.every_worker's function that is false", function()

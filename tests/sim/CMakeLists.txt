@@ -168,10 +168,14 @@ dz_failover_mutant(early_expiry "two owners|${lost}" freeze,drift ${long})
 dz_failover_mutant(claim_of_owned "two owners|${lost}" crash ${busy})
 dz_failover_mutant(blind_save "${lost}" store,partition,tangle ${long})
 dz_failover_mutant(no_guard "two owners|${lost}" freeze ${busy})
-dz_failover_mutant(unflushed_reserve "two owners" power ${busy})
 dz_failover_mutant(lost_ids "an id is applied twice" crash ${busy})
 dz_failover_mutant(known_ids_incomplete "an id is applied twice" crash ${busy})
 dz_failover_mutant(known_ids_not_noted "an id is applied twice" crash ${busy})
+
+# Any later commit flushes the new reserve too, so a random power cut hardly ever comes in time.
+dz_test(sim/failover_mutant_unflushed_reserve ENVIRONMENT MISTAKE=unflushed_reserve ONLY=power_cut
+  PASS_REGULAR_EXPRESSION "the token [0-9]+ follows [0-9]+"
+  COMMAND bash ${PROJECT_SOURCE_DIR}/tests/integration/state.sh $<TARGET_FILE:dozor-mutant-17>)
 
 # Most claims need no look-up, so a random schedule rarely has a rival between the two.
 dz_sim_test(failover_mutant_blind_claim ENVIRONMENT MISTAKE=blind_claim PASS_REGULAR_EXPRESSION "FAIL a claim is refused if another"
@@ -196,7 +200,6 @@ dz_receipt_mutant(rows_unknown "a first explicit id")
 function(dz_swarm_mutant mistake broken faults features)
   dz_failover_mutant(${mistake} "${broken}" ${faults} ${busy} ENVIRONMENT SWARM=${features})
 endfunction()
-dz_swarm_mutant(group_early_output "${lost}" crash,store crowd)
 dz_swarm_mutant(group_open_gate "${lost}" crash,store crowd)
 dz_swarm_mutant(group_lost_at_exit "a call fails" none crowd)
 dz_swarm_mutant(group_stale_look_up "an id is applied twice" none crowd)
@@ -275,11 +278,15 @@ dz_race_mutant(interrupted "a payment in time does not count" RACE=second_crash 
 dz_race_mutant(own_clock "a wait expires early|a workflow ends differently" RACE=unpaid CLOCKS=wrong)
 dz_race_mutant(trusted_copy "a node loses its lease" COPY=promoted)
 
-# A lease stops a unit before its save can be rejected, so this mistake needs the store that the spec controls.
-dz_sim_test(failover_mutant_group_rejected_output ENVIRONMENT MISTAKE=group_rejected_output
-  PASS_REGULAR_EXPRESSION "FAIL random histories.*seed [0-9]+"
-  COMMAND dozor-mutant-17 run --store memory --log-level off
-  ${PROJECT_SOURCE_DIR}/tests/spec/run.lua ${PROJECT_SOURCE_DIR}/tests/spec/group_commit_spec.lua)
+# These mistakes need the store that the spec controls. A lease stops a unit before its save can be rejected, and only about
+# one random schedule in a hundred loses a node between a group's output and its save.
+function(dz_group_mutant mistake failing_test)
+  dz_sim_test(failover_mutant_group_${mistake} ENVIRONMENT MISTAKE=group_${mistake} PASS_REGULAR_EXPRESSION "FAIL ${failing_test}"
+    COMMAND dozor-mutant-17 run --store memory --log-level off
+    ${PROJECT_SOURCE_DIR}/tests/spec/run.lua ${PROJECT_SOURCE_DIR}/tests/spec/group_commit_spec.lua)
+endfunction()
+dz_group_mutant(rejected_output "random histories.*seed [0-9]+")
+dz_group_mutant(early_output "a backlog is saved together, and its output leaves in order after the commit")
 
 # Mistakes in supervisor.update, at least one for each rule of its model. They share one program.
 dz_lua_mutant_program(18 plan_make children_stop_for_op)

@@ -820,8 +820,8 @@ typedef struct dz_metric_options {
  * valid until the host is freed. The name consists of letters, digits and _, and must not begin with
  * "dozor_". /metrics appends _total to a counter's name. The cause of an error is logged. Errors:
  * bad_argument, exists (a metric with this name has another type, other labels or other buckets, or another
- * metric exports the name; for example, a histogram named x exports x_count), too_large (the host has 1000
- * metrics), out_of_memory.
+ * metric exports the name; for example, a histogram exports its name with the suffix _count), too_large (the
+ * host has 1000 metrics), out_of_memory.
  *
  * If a supervised child sets a labelled gauge, the series for those label values is exported only until the
  * child's process ends. This rule does not apply if the child is temporary, or if it sets the gauge in

@@ -2,7 +2,7 @@
 --- optional arguments. It does not validate the options; `dozor.spawn` validates those that come from users.
 
 local core = require "dozor.core"
-local settings = require "dozor.runtime.settings"
+local runtime_settings = require "dozor.runtime.settings"
 local sources = require "dozor.runtime.release.sources"
 
 local M = {}
@@ -87,7 +87,7 @@ local HELPERS_AT_ONCE = 64
 ---@param count integer
 function M.helpers(fn, count)
   -- The code of `dozor.every_worker` blocks every start on its worker, except a start that this code awaits.
-  local batch_size = settings.is_applying() and 1 or HELPERS_AT_ONCE
+  local batch_size = runtime_settings.is_applying() and 1 or HELPERS_AT_ONCE
   for i = 1, count do
     if i == 1 or i == count or i % batch_size == 0 then
       M.hidden(fn)

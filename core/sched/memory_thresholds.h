@@ -63,7 +63,8 @@
 /* A server does not react to a shortage if its buffers total less than this part of the node's limit. */
 #define BUFFERS_PART 32u
 /* The memory that one connection is assumed to need while its server is reacting to a shortage (SHORT_PART).
- * This amount covers the connection's two processes, one request and one read of SHORT_READ_BYTES. */
+ * This amount covers the connection's process, its handler's process, one request and one read of
+ * SHORT_READ_BYTES. */
 #define CONNECTION_BYTES 8192u
 #define SHORT_READ_BYTES 4096u
 /* SO_SNDBUF of a connection while its server is reacting to a shortage. The kernel doubles the value, and the

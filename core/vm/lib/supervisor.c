@@ -130,9 +130,9 @@ static int load(lua_State *L)
     return 2;
 }
 
-/* add_load(change [, weight]) adds `change` to this node's load, and returns nothing. However, if `weight` is
- * positive and the change does not fit into the node's capacity, the load stays unchanged. The function then
- * returns an encoded error, which says that the node has no room for a child of that weight. */
+/* add_load(change [, weight]) adds `change` to this node's load, and returns nothing. `weight` is the full
+ * weight of the child that needs the room. If `weight` is positive and `change` does not fit into the node's
+ * capacity, the load stays unchanged, and the function returns an encoded error that names `weight`. */
 static int add_load(lua_State *L)
 {
     struct rt *rt = vm_rt(L);

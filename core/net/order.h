@@ -5,12 +5,11 @@
  *
  * A *lane* is one of a session's queues of outgoing messages. A message's key selects the lane (frame_lane).
  * There are two kinds of message (struct net_order): most have a key that is derived from their sender, and
- * some have a key that is derived from their receiver. Each message lists, in net_order.follows, the lanes
- * whose messages it may have to wait for. In those lanes, the message waits for each earlier message of the
- * other kind that has the same receiver. The waiting message is not held up by anything that was queued after
- * those earlier messages. A large message to another receiver therefore causes a delay only if the large
- * message is ahead of an awaited message in the awaited message's lane. The oldest message of a session never
- * waits, so lanes cannot deadlock.
+ * some have a key that is derived from their receiver. A message waits for an earlier message if the two are
+ * of different kinds, have the same receiver, and the earlier one is in a lane that net_order.follows lists.
+ * The message does not wait for the rest of that lane. A large message to another receiver therefore causes a
+ * delay only if it is queued ahead of the earlier message. The oldest message of a session never waits, so
+ * lanes cannot deadlock.
  *
  * The messages of each lane are numbered from 1. The numbers wrap around, which is harmless: at worst, an
  * outdated number makes a message wait unnecessarily for an earlier message. */

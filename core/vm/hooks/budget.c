@@ -160,11 +160,11 @@ void budget_end_turn(struct memory *h)
 
 /* --- following the node --- */
 
-/* Returns the soft limit for `node_bytes`, a new reading of the node's memory usage. Normally the limit
- * depends on that reading alone. However, memory that this Lua state has freed may stay resident, and the
- * state can reuse that memory without raising the usage. If less than 1/CROWDED_PART of `h->scale` (the
- * node's memory minus a reserve) is free, the limit therefore falls by no more than the usage has grown since
- * the last reading. This exception does not apply while the usage is growing into the reserve. */
+/* Returns the soft limit for `node_bytes`, a new reading of the node's memory usage. Normally the limit is
+ * the heap's size plus the free part of `h->scale` (the node's memory minus a reserve). That can be too low,
+ * because memory that this Lua state has freed may stay resident, and the state can reuse it. So if less than
+ * 1/CROWDED_PART of the scale is free, the limit falls by no more than the usage has grown since the last
+ * reading, unless the usage is growing into the reserve. */
 static size_t soft_limit(const struct memory *h, size_t node_bytes)
 {
     size_t growth = minus(node_bytes, h->node_bytes);

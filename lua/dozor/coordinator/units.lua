@@ -1076,11 +1076,11 @@ function M.leave_to_scan(request, full_nodes)
   local child = registration and registration.children[request.id]
   if not child or child.is_temporary then return false end
 
-  -- Marking the record requires claiming it. While this node holds the record, requests to start the unit are
-  -- sent here, whichever node the selector would choose. This node may therefore claim the record only if the
-  -- selector has chosen this node. Every node in `full_nodes` was chosen by the selector, and then declined
-  -- the unit.
   if (store.try("look_up", key) or {}).desired_state == "always" then return true end
+
+  -- To mark the record, this node must claim it, and requests to start the unit then come here, bypassing the
+  -- selector. This node therefore claims the record only if it is in `full_nodes`, which lists the nodes that
+  -- the selector has chosen and that had no room.
   local can_claim = me.registrations[request.name] == registration and me.is_ready and not claims.get(key)
   if not (can_claim and util.contains(full_nodes, core.node())) then return false end
 

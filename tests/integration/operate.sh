@@ -315,6 +315,27 @@ LUA
   expect out "sum = 5"
 }
 
+node_that_closes_a_connection_as_it_stops_is_asked_again() {
+  write closing.lua <<'LUA'
+-- Imitates a node that begins to stop after it has accepted the first connection.
+local uv = require("dozor").uv
+local server, is_stopping = uv.new_pipe(), false
+assert(server:bind(os.getenv "XDG_RUNTIME_DIR" .. "/dozor/closing.sock"))
+server:listen(8, function()
+  local client = uv.new_pipe()
+  server:accept(client)
+  if is_stopping then client:try_write(require("dozor.control.frames").pack("b", "")) end
+  is_stopping = true
+  client:close()
+end)
+print "listening"
+LUA
+  start closing "$dozor" run "$work/closing.lua"
+  wait_until says closing listening || fail "the imitation does not start"
+  run 2 "$dozor" status --node closing
+  expect err "closing is stopping"
+}
+
 stopping_node_is_not_reported_as_unresponsive() {
   start_cluster
   run 0 "$dozor" call tariffs pid
@@ -666,6 +687,7 @@ run_tests \
   supervisor_that_gave_up_is_shown_with_the_cause_and_can_be_restarted \
   stopped_or_killed_nodes_are_reported_immediately \
   saved_state_is_shown_by_a_node_that_has_saved_none \
+  node_that_closes_a_connection_as_it_stops_is_asked_again \
   stopping_node_is_not_reported_as_unresponsive \
   the_events_of_one_node_are_followed \
   a_shell_for_a_node_of_another_machine_is_refused

@@ -176,18 +176,8 @@ local function all_folders()
   return folders
 end
 
-local function find(folders)
-  local nodes, seen = {}, {}
-  for _, folder in ipairs(folders) do
-    for _, path in ipairs(M.paths_in(folder)) do
-      if path:find "%.sock$" and not seen[path] then
-        seen[path] = true
-        nodes[#nodes + 1] = connect(path)
-      end
-    end
-  end
-
-  -- Every greeting is read, also those of the nodes that come after a silent one.
+--- Reads every node's greeting, also if an earlier node in the list is silent.
+local function await_greetings(nodes)
   M.wait(function()
     local has_all = true
     for _, node in ipairs(nodes) do
@@ -195,6 +185,30 @@ local function find(folders)
     end
     return has_all
   end, M.REPLY_MS)
+end
+
+local function find(folders)
+  local nodes, paths, seen = {}, {}, {}
+  for _, folder in ipairs(folders) do
+    for _, path in ipairs(M.paths_in(folder)) do
+      if path:find "%.sock$" and not seen[path] then
+        seen[path] = true
+        table.insert(paths, path)
+        table.insert(nodes, connect(path))
+      end
+    end
+  end
+  await_greetings(nodes)
+
+  -- A node that has just begun to stop, or is exiting, may close a connection without a greeting. A second
+  -- connection shows whether the node is stopping or gone, so that it is not reported as unresponsive.
+  for i, node in ipairs(nodes) do
+    if node.ended and not node.knows and node.text == "" then
+      node.pipe:close()
+      nodes[i] = connect(paths[i])
+      await_greetings { nodes[i] }
+    end
+  end
 
   local here = {}
   for _, node in ipairs(nodes) do

@@ -302,9 +302,6 @@ void metrics_remove(struct metric *m, const char *key, size_t len)
 
 static struct series *add_series(struct metric *m, const char *key, size_t len)
 {
-    if (m->series_count == m->spec.max_series)
-        make_room(m);
-
     uint32_t stride = (m->spec.cells + USAGE_CELLS + LINE_CELLS - 1) / LINE_CELLS * LINE_CELLS;
     struct series *s = m->series_count < m->spec.max_series ? mem_alloc(sizeof *s + len) : NULL;
     _Atomic double *cells = s ? mem_zalloc(COPIES * stride, sizeof *cells) : NULL;
@@ -378,6 +375,9 @@ static __attribute__((noinline)) void update_new_series(struct metric *m, const 
                                                         const struct log *log)
 {
     pthread_mutex_lock(&m->all->lock);
+    if (m->series_count == m->spec.max_series && !find_series(m, key, len))
+        make_room(m);
+
     struct series *s = find_or_add_series(m, key, len);
     if (s)
         apply(m, s, update);

@@ -35,7 +35,10 @@ static void series_beyond_the_limit_are_refused_and_counted(void **state)
     struct metric *m = metrics_define(&all, &spec);
     struct series *first = metrics_series(m, "", 0);
     assert_non_null(metrics_series(m, "b", 1));
+    static const _Atomic uint64_t exits = 1;
+    m->all->writers.exits = &exits;
     assert_null(metrics_series(m, "c", 1));
+    assert_int_equal(m->searched_at, 0); /* none of these series can end, so a search would be wasted */
     assert_ptr_equal(metrics_series(m, "", 0), first);
     assert_int_equal(atomic_load(&m->dropped), 1);
     metrics_fini(&all);

@@ -10,10 +10,10 @@
 #define VALID_MS 500u
 
 /* The last field of a CLUSTER_BUSY frame is normally 0. If the mailbox is nearly full, the field contains the
- * flag BUSY_HAS_SLOT, a slot index, and possibly the flag BUSY_IS_BLOCKED. The index is that of the mailbox's
- * owner or, if the owner is waiting for another process on its node, that of the last process in the chain of
- * waits (see busy_mailboxes_find). The index is 0 if that process is unknown. A node that runs version 1.2
- * sends just 1 for a nearly full mailbox. */
+ * flag BUSY_HAS_SLOT, a slot index, and possibly the flag BUSY_IS_BLOCKED. The index identifies the mailbox's
+ * owner. If the owner is waiting for another process on its node, the index instead identifies the last
+ * process in the chain of waits (see busy_mailboxes_find), or is 0 if that process is unknown. A node that
+ * runs version 1.2 sends just 1 for a nearly full mailbox. */
 #define BUSY_HAS_SLOT   0x1000000u
 #define BUSY_IS_BLOCKED 0x2000000u
 

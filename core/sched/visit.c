@@ -224,12 +224,13 @@ bool visit_may_lend(const struct worker *w)
 }
 
 /* True if the sender is likely to keep running after it has sent a message. The receiver should then run in
- * parallel with the sender, instead of after it. */
-static bool runs_on_after_sending(struct worker *from)
+ * parallel with the sender, instead of after it. The sender's other work does not count if the receiver is the
+ * system thread, because a supervisor's step takes less time than the wakeup would. */
+static bool runs_on_after_sending(struct worker *from, const struct worker *to)
 {
     const struct lending *l = &from->lending;
     bool has_more_work = l->has_batch || !list_empty(&from->thread.runq) || !mpsc_empty(&from->inbox->queue);
-    return l->lag_ns >= LAG_NS || (has_more_work && l->small_round_ns >= TINY_NS);
+    return l->lag_ns >= LAG_NS || (has_more_work && l->small_round_ns >= TINY_NS && !worker_is_system(to));
 }
 
 /* --- the sender --- */
@@ -266,7 +267,7 @@ static bool plan_visit(struct worker *from, struct worker *w)
 
     if (l->posted_ns == 0)
         l->posted_ns = env_now_ns(from->thread.rt->env);
-    if (runs_on_after_sending(from))
+    if (runs_on_after_sending(from, w))
         return false;
 
     /* seq_cst: as in worker_wake. */

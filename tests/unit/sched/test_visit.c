@@ -324,6 +324,32 @@ static void sender_that_runs_on_after_sending_wakes_its_receiver(void **state)
     assert_false(request(f, A, B, nullptr));
 }
 
+/* Makes the round look like one of a busy worker, whose rounds are not tiny. */
+static void send_with_more_work(struct thread *t, void *fixture)
+{
+    struct lending *l = &worker_of_thread(t)->lending;
+    l->has_batch = true;
+    l->small_round_ns = TINY_NS;
+    send_request(t, fixture);
+}
+
+static bool busy_sender_visits(struct fixture *f, uint32_t to)
+{
+    visit(f, A, to, nullptr);
+    wait_until(atomic_load(&worker(f, to)->asleep) != AWAKE && atomic_load(&worker(f, A)->asleep) != AWAKE);
+
+    int64_t before = atomic_load(&f->visits);
+    run_on(f, A, send_with_more_work);
+    return atomic_load(&f->visits) > before;
+}
+
+static void sender_with_more_work_wakes_a_worker_but_visits_the_system_thread(void **state)
+{
+    struct fixture *f = *state;
+    assert_false(busy_sender_visits(f, B));
+    wait_until(busy_sender_visits(f, SYSTEM));
+}
+
 /* --- pins --- */
 
 static void worker_that_is_pinned_in_a_visit_keeps_the_visitors_thread(void **state)
@@ -567,6 +593,7 @@ int main(void)
         TEST(worker_is_lent_only_while_its_rounds_are_brief),
         TEST(one_long_round_ends_no_visits),
         TEST(sender_that_runs_on_after_sending_wakes_its_receiver),
+        TEST(sender_with_more_work_wakes_a_worker_but_visits_the_system_thread),
         TEST(worker_that_is_pinned_in_a_visit_keeps_the_visitors_thread),
         TEST(pinned_worker_visits_only_the_system_thread_and_keeps_its_thread),
         TEST(timer_of_a_visit_fires_and_is_not_rounded_up),

@@ -223,6 +223,26 @@ describe("the soft limit", function()
     end)
   end)
 
+  it("ends the caller of call_all, and not the worker, if the replies do not fit", function()
+    local text = ("x"):rep(MB)
+    local replier = server { handle_call = function() return tostring(dozor.self()) .. text end }
+    local pids, placeholders = {}, {}
+    for i = 1, 100 do placeholders[i] = dozor.spawn(probe()) end
+    for i = 1, 300 do pids[i] = dozor.spawn(replier) end
+
+    local _, ref = dozor.spawn(function()
+      for _, pid in ipairs(placeholders) do dozor.stop(pid) end -- the helpers reuse these slots
+      dozor.call_all(pids, "text", "infinity")
+    end, {}, { monitor = true })
+    equal(down_reason(ref), "out_of_memory")
+
+    wait_until(function()
+      collectgarbage()
+      return collectgarbage "count" * 1024 < 32 * MB
+    end)
+    for _, pid in ipairs(pids) do dozor.kill(pid) end
+  end)
+
   it("does not blame a process for the memory of a module", function()
     wait_for_exit(dozor.spawn(function() package.loaded.catalogue = require "table.new"(36 * MB / 8, 0) end))
     local reader = dozor.spawn(server { init = function() return { catalogue = require "catalogue" } end })

@@ -168,12 +168,25 @@ describe("what the script sets up", function()
     dozor.every_worker(function()
       local names, answered = {}, 0
       for i = 1, 300 do names[i] = "absent " .. i end
-      for _, err in pairs(select(2, dozor.call_all(names, "hello", 60000))) do
+
+      -- A helper whose start is not awaited would poll until this function has ended.
+      local core = require "dozor.core"
+      local launch, unawaited = core.launch_hidden, 0
+      core.launch_hidden = function(fn)
+        unawaited = unawaited + 1
+        return launch(fn)
+      end
+      local _, errors = dozor.call_all(names, "hello", 60000)
+      core.launch_hidden = launch
+
+      for _, err in pairs(errors) do
         if err.code == "noproc" then answered = answered + 1 end
       end
       rawset(_G, "SPEC_ANSWERED", answered)
+      rawset(_G, "SPEC_UNAWAITED", unawaited)
     end)
     equal(elsewhere "return SPEC_ANSWERED", 300)
+    equal(elsewhere "return SPEC_UNAWAITED", 0)
   end)
 
   it("gets false, not nil, for an upvalue of dozor.every_worker's function that is false", function()

@@ -280,13 +280,14 @@ dz_race_mutant(trusted_copy "a node loses its lease" COPY=promoted)
 
 # These mistakes need the store that the spec controls. A lease stops a unit before its save can be rejected, and only about
 # one random schedule in a hundred loses a node between a group's output and its save.
-function(dz_group_mutant mistake failing_test)
-  dz_sim_test(failover_mutant_group_${mistake} ENVIRONMENT MISTAKE=group_${mistake} PASS_REGULAR_EXPRESSION "FAIL ${failing_test}"
+function(dz_group_mutant mistake failing_test failure)
+  dz_sim_test(failover_mutant_group_${mistake} ENVIRONMENT MISTAKE=group_${mistake} "SPEC_ONLY=${failing_test}"
+    PASS_REGULAR_EXPRESSION "FAIL ${failing_test}${failure}"
     COMMAND dozor-mutant-17 run --store memory --log-level off
     ${PROJECT_SOURCE_DIR}/tests/spec/run.lua ${PROJECT_SOURCE_DIR}/tests/spec/group_commit_spec.lua)
 endfunction()
-dz_group_mutant(rejected_output "random histories.*seed [0-9]+")
-dz_group_mutant(early_output "a backlog is saved together, and its output leaves in order after the commit")
+dz_group_mutant(rejected_output "random histories" ".*seed [0-9]+")
+dz_group_mutant(early_output "a backlog is saved together, and its output leaves in order after the commit" "")
 
 # Mistakes in supervisor.update, at least one for each rule of its model. They share one program.
 dz_lua_mutant_program(18 plan_make children_stop_for_op)

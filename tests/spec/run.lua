@@ -1,12 +1,15 @@
 --- run.lua - runs specs on real threads, with the JIT: dozor run tests/spec/run.lua FILE_spec.lua...
 --- Prints one line for each test, and exits with 1 if any test failed. harness.lua describes the spec files.
+--- If the environment variable SPEC_ONLY is set, only the tests whose names contain its text are run.
 
 local dozor = require "dozor"
 local harness = require "harness"
 
-local tests = {}
+local tests, only = {}, os.getenv "SPEC_ONLY" or ""
 for _, path in ipairs { ... } do
-  local globals = harness.globals(function(test) tests[#tests + 1] = test end)
+  local globals = harness.globals(function(test)
+    if test.name:find(only, 1, true) then tests[#tests + 1] = test end
+  end)
   setfenv(assert(loadfile(path)), setmetatable(globals, { __index = _G }))()
 end
 

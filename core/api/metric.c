@@ -257,7 +257,7 @@ static int update(const dz_metric *m, uint32_t change, double number, const char
 
     /* metric_update.thread needs a number for the calling thread. The caller may be any thread of the
      * program, so the number of the current CPU core is used. */
-    const struct proc *p = labels ? host_running_process(&m->host->core) : NULL;
+    struct proc *p = labels ? host_running_process(&m->host->core) : NULL;
     struct metric_update u = {change, (uint32_t)sched_getcpu(), work_metric_writer(p, change == METRIC_SET),
                               number};
     metrics_update(m->metric, key.bytes, key.len, &u, &m->host->core.log);

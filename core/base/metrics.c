@@ -258,7 +258,7 @@ static void end_series(struct metric *m, struct series *s)
  * can be added without another search. */
 static void make_room(struct metric *m)
 {
-    /* The search is skipped if the last search left no abandoned series behind, and no child has exited since
+    /* The search is skipped if the last search left no abandoned series behind, and no writer has exited since
      * then. Without this check, a metric that clients have flooded with label values would be searched at
      * every update. acquire: pairs with the increment in process_finish. */
     const _Atomic uint64_t *exits = m->all->writers.exits;
@@ -300,6 +300,7 @@ void metrics_remove(struct metric *m, const char *key, size_t len)
 
 /* --- adding a series --- */
 
+/* The caller must hold m->all->lock. */
 static struct series *add_series(struct metric *m, const char *key, size_t len)
 {
     uint32_t stride = (m->spec.cells + USAGE_CELLS + LINE_CELLS - 1) / LINE_CELLS * LINE_CELLS;
@@ -325,14 +326,6 @@ static struct series *add_series(struct metric *m, const char *key, size_t len)
     return s;
 }
 
-/* The caller must hold m->all->lock. This function searches for the series before adding it, because another
- * thread may have added the series after the caller searched without the lock. */
-static struct series *find_or_add_series(struct metric *m, const char *key, size_t len)
-{
-    struct series *s = find_series(m, key, len);
-    return s ? s : add_series(m, key, len);
-}
-
 struct series *metrics_series(struct metric *m, const char *key, size_t len)
 {
     struct series *s = find_series(m, key, len);
@@ -340,7 +333,8 @@ struct series *metrics_series(struct metric *m, const char *key, size_t len)
         return s;
 
     pthread_mutex_lock(&m->all->lock);
-    s = find_or_add_series(m, key, len);
+    s = find_series(m, key, len); /* another thread may have added the series meanwhile */
+    s = s ? s : add_series(m, key, len);
     pthread_mutex_unlock(&m->all->lock);
     return s;
 }
@@ -375,10 +369,11 @@ static __attribute__((noinline)) void update_new_series(struct metric *m, const 
                                                         const struct log *log)
 {
     pthread_mutex_lock(&m->all->lock);
-    if (m->series_count == m->spec.max_series && !find_series(m, key, len))
+    struct series *s = find_series(m, key, len); /* another thread may have added the series meanwhile */
+    if (!s && m->series_count == m->spec.max_series)
         make_room(m);
 
-    struct series *s = find_or_add_series(m, key, len);
+    s = s ? s : add_series(m, key, len);
     if (s)
         apply(m, s, update);
     bool is_first_drop = !s && atomic_load_explicit(&m->dropped, memory_order_relaxed) == 1;

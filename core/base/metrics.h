@@ -57,7 +57,7 @@ struct metric {
     _Atomic uint64_t created;
     /* Lets a metric that has reached `max_series` skip a useless search for series whose writers have exited.
      * If the last search left no such series behind, this field is 1 plus the value that
-     * `*all->writers.exits` had before that search. The search is then not repeated until another child
+     * `*all->writers.exits` had before that search. The search is then not repeated until another writer
      * exits. Protected by all->lock. */
     uint64_t searched_at;
     uint32_t list_count;
@@ -69,8 +69,8 @@ struct metric {
 struct metric_writers {
     bool (*has_ended)(void *ctx, uint64_t child);
     void *ctx;
-    /* Counts the exits of children. The counter is incremented after `has_ended` has become true for the
-     * child that exited. */
+    /* Counts the exits of children that have updated a metric. The counter is incremented after `has_ended`
+     * has become true for the child that exited. */
     const _Atomic uint64_t *exits;
 };
 

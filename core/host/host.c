@@ -57,7 +57,7 @@ bool host_set_inside(struct host *host, bool is_inside)
     return was_inside;
 }
 
-static const struct proc *running_on(const struct worker *w)
+static struct proc *running_on(const struct worker *w)
 {
     const struct vm *vm = w ? w->thread.vm : NULL;
     if (!vm || vm_is_lost(vm))
@@ -65,7 +65,7 @@ static const struct proc *running_on(const struct worker *w)
     return interrupt_c_process(vm) ? interrupt_c_process(vm) : vm->current;
 }
 
-const struct proc *host_running_process(struct host *host)
+struct proc *host_running_process(struct host *host)
 {
     if (!host->driven) {
         const void *mark = pthread_getspecific(host->inside);
@@ -73,7 +73,7 @@ const struct proc *host_running_process(struct host *host)
     }
 
     /* A simulator runs all workers on one thread, so at most one worker is in a turn. */
-    const struct proc *p = NULL;
+    struct proc *p = NULL;
     for (uint32_t i = 0; !p && i < atomic_load_explicit(&host->sched.count, memory_order_acquire); i++)
         p = running_on(sched_worker(&host->sched, i));
     return p;
@@ -614,7 +614,7 @@ static int init_services(struct host *host)
     host_cluster_init(&host->cluster);
 
     metrics_init(&host->metrics);
-    host->metrics.writers = (struct metric_writers){has_child_ended, &host->rt.table, &host->rt.child_exits};
+    host->metrics.writers = (struct metric_writers){has_child_ended, &host->rt.table, &host->rt.writer_exits};
     rosters_init(&host->rosters);
     host->driver.metrics = &host->metrics;
     listeners_init(&host->listeners, &host->metrics);

@@ -142,7 +142,7 @@ bool host_is_inside(const struct host *host);
  * inside while it runs a program's callback. A simulator's thread is never inside. */
 bool host_set_inside(struct host *host, bool is_inside);
 /* Returns the process whose code the calling thread is running, or NULL. */
-const struct proc *host_running_process(struct host *host);
+struct proc *host_running_process(struct host *host);
 /* Waits briefly until the log has been written. */
 void host_flush_log(struct host *host);
 /* Initialises `t` as a context for sending messages from any thread. */

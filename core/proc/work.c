@@ -222,10 +222,12 @@ const char *work_part_of(const struct proc *p)
     return o && !p->path ? o->path : "";
 }
 
-uint64_t work_metric_writer(const struct proc *p, bool sets_gauge)
+uint64_t work_metric_writer(struct proc *p, bool sets_gauge)
 {
     if (!p || !p->path)
         return WRITER_OTHER;
+
+    p->is_writer = true;
     if (!sets_gauge || (p->flags & (PROC_EXITING | PROC_TERMINATING)))
         return table_key(p->pid);
 

@@ -38,8 +38,9 @@ const char *work_part_of(const struct proc *p);
 /* Returns the writer id (base/metrics.h) for an update of a metric by the process `p`. `p` may be NULL. The
  * id also determines how long a gauge's value lasts. If a child sets a labelled gauge, the gauge's value is
  * valid only until the child's process exits. However, if the child is a job or is running `terminate`, the
- * value is a final result, and remains after the exit. */
-uint64_t work_metric_writer(const struct proc *p, bool sets_gauge);
+ * value is a final result, and remains after the exit. Marks a child as a writer, so that its exit is
+ * counted in rt.writer_exits. */
+uint64_t work_metric_writer(struct proc *p, bool sets_gauge);
 /* Counts the outcome of an exiting process, and removes it from its account. Call it before the slot is
  * freed. */
 void work_leave(struct thread *t, struct proc *p);

@@ -66,9 +66,9 @@ bool vm_is_lost(const struct vm *vm);
  * worker has been abandoned in the meantime (vm_is_lost), interrupt_c_end does not return. The process may
  * exit while its C code is still running, but the process's memory remains valid. `name` is the label under
  * which the C code appears in a profile. */
-void interrupt_c_begin(struct vm *vm, const struct proc *p);
+void interrupt_c_begin(struct vm *vm, struct proc *p);
 void interrupt_c_end(struct vm *vm, const char *name);
 /* Returns the process whose C code the thread is running, or NULL. */
-const struct proc *interrupt_c_process(const struct vm *vm);
+struct proc *interrupt_c_process(const struct vm *vm);
 
 #endif

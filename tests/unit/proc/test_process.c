@@ -1,5 +1,6 @@
 #include "proc/loss.h"
 #include "proc/process.h"
+#include "proc/work.h"
 
 #include "stepped_runtime.h"
 
@@ -237,6 +238,28 @@ static void child_exits_if_its_supervisor_dies_before_the_start_reply(void **sta
     stepped_fini(&runtime);
 }
 
+/* A full metric is searched after each counted exit, so the crash loop of another child must not count. */
+static void only_exits_of_children_that_have_updated_a_metric_are_counted(void **)
+{
+    struct stepped_runtime runtime;
+    stepped_init(&runtime);
+    struct actor *writer = stepped_actor(&runtime, 1, 'w'), *other = stepped_actor(&runtime, 1, 'o');
+    writer->proc.path = strndup_must("root/w", 6);
+    other->proc.path = strndup_must("root/o", 6);
+    assert_int_equal(work_metric_writer(&writer->proc, false), table_key(writer->proc.pid));
+
+    stepped_signal(&runtime, MSG_KILL, PID_NONE, other->proc.pid, 0);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "o gone;");
+    assert_int_equal(atomic_load(&runtime.rt.writer_exits), 0);
+
+    stepped_signal(&runtime, MSG_KILL, PID_NONE, writer->proc.pid, 0);
+    stepped_turn(&runtime);
+    stepped_expect(&runtime, "w gone;");
+    assert_int_equal(atomic_load(&runtime.rt.writer_exits), 1);
+    stepped_fini(&runtime);
+}
+
 static void all_pending_callers_are_notified_of_the_exit(void **state)
 {
     (void)state;
@@ -445,6 +468,7 @@ int main(void)
         cmocka_unit_test(a_kill_ends_a_terminate_that_waits),
         cmocka_unit_test(supervisor_exit_ends_a_child_that_traps_exits),
         cmocka_unit_test(child_exits_if_its_supervisor_dies_before_the_start_reply),
+        cmocka_unit_test(only_exits_of_children_that_have_updated_a_metric_are_counted),
         cmocka_unit_test(all_pending_callers_are_notified_of_the_exit),
         cmocka_unit_test(caller_exit_removes_its_pending_call),
         cmocka_unit_test(calls_stay_pending_until_individually_cancelled),

@@ -202,7 +202,7 @@ uint64_t visit_step(struct worker *w, uint64_t now_ns)
      * wakeups. */
     uint64_t own_end_ns = end_ns - l->waking_ns;
     if (has_worked) {
-        add_sample(&l->round_ns, now_ns, own_end_ns, BRIEF_NS);
+        add_sample(&l->round_ns, now_ns, own_end_ns, LEND_NS);
         add_sample(&l->small_round_ns, now_ns, own_end_ns, TINY_NS);
     }
     if (has_worked && l->posted_ns)
@@ -220,7 +220,8 @@ bool visit_may_lend(const struct worker *w)
     bool is_ending =
         atomic_load_explicit(&w->stopping, memory_order_relaxed) || !pid_is_none(w->renews_after);
     bool needs_its_thread = is_ending || worker_is_pinned(w) || visit_is_watcher(w);
-    return l->patience > 0 && l->round_ns < BRIEF_NS && !needs_its_thread;
+    uint64_t limit_ns = l->has_batch ? BRIEF_NS : LEND_NS;
+    return l->patience > 0 && l->round_ns < limit_ns && !needs_its_thread;
 }
 
 /* True if the sender is likely to keep running after it has sent a message. The receiver should then run in

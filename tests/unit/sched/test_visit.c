@@ -288,6 +288,23 @@ static void worker_is_lent_only_while_its_rounds_are_brief(void **state)
     visit(f, A, B, nullptr);
 }
 
+static void check_limits_of_lending(struct thread *t, void *fixture)
+{
+    struct worker *w = worker_of_thread(t);
+    w->lending.patience = LEND_PATIENCE;
+    w->lending.round_ns = (BRIEF_NS + LEND_NS) / 2;
+    w->lending.has_batch = true;
+    assert_false(visit_may_lend(w));
+    w->lending.has_batch = false;
+    assert_true(visit_may_lend(w));
+    answer(t, fixture);
+}
+
+static void worker_with_batches_has_the_lower_limit(void **state)
+{
+    run_on(*state, B, check_limits_of_lending);
+}
+
 static void check_rounds_are_tiny(struct thread *t, void *fixture)
 {
     const struct worker *w = worker_of_thread(t);
@@ -591,6 +608,7 @@ int main(void)
         TEST(another_thread_runs_the_home_of_a_blocked_visitor),
         TEST(message_arrives_during_a_long_round_of_its_sender),
         TEST(worker_is_lent_only_while_its_rounds_are_brief),
+        TEST(worker_with_batches_has_the_lower_limit),
         TEST(one_long_round_ends_no_visits),
         TEST(sender_that_runs_on_after_sending_wakes_its_receiver),
         TEST(sender_with_more_work_wakes_a_worker_but_visits_the_system_thread),

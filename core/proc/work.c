@@ -227,7 +227,8 @@ uint64_t work_metric_writer(struct proc *p, bool sets_gauge)
     if (!p || !p->path)
         return WRITER_OTHER;
 
-    p->is_writer = true;
+    /* relaxed: the flag is atomic only because C code may still run after its worker has been abandoned. */
+    atomic_store_explicit(&p->is_writer, true, memory_order_relaxed);
     if (!sets_gauge || (p->flags & (PROC_EXITING | PROC_TERMINATING)))
         return table_key(p->pid);
 

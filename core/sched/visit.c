@@ -181,6 +181,11 @@ static void add_sample(uint64_t *average_ns, uint64_t from_ns, uint64_t to_ns, u
     *average_ns += (ns < cap_ns ? ns : cap_ns) / AVERAGE_OF - *average_ns / AVERAGE_OF;
 }
 
+static uint64_t lend_limit_ns(const struct lending *l)
+{
+    return l->has_batch ? BRIEF_NS : LEND_NS;
+}
+
 uint64_t visit_step(struct worker *w, uint64_t now_ns)
 {
     struct lending *l = &w->lending;
@@ -202,7 +207,7 @@ uint64_t visit_step(struct worker *w, uint64_t now_ns)
      * wakeups. */
     uint64_t own_end_ns = end_ns - l->waking_ns;
     if (has_worked) {
-        add_sample(&l->round_ns, now_ns, own_end_ns, LEND_NS);
+        add_sample(&l->round_ns, now_ns, own_end_ns, lend_limit_ns(l));
         add_sample(&l->small_round_ns, now_ns, own_end_ns, TINY_NS);
     }
     if (has_worked && l->posted_ns)
@@ -220,8 +225,7 @@ bool visit_may_lend(const struct worker *w)
     bool is_ending =
         atomic_load_explicit(&w->stopping, memory_order_relaxed) || !pid_is_none(w->renews_after);
     bool needs_its_thread = is_ending || worker_is_pinned(w) || visit_is_watcher(w);
-    uint64_t limit_ns = l->has_batch ? BRIEF_NS : LEND_NS;
-    return l->patience > 0 && l->round_ns < limit_ns && !needs_its_thread;
+    return l->patience > 0 && l->round_ns < lend_limit_ns(l) && !needs_its_thread;
 }
 
 /* True if the sender is likely to keep running after it has sent a message. The receiver should then run in
@@ -412,7 +416,7 @@ uint64_t visit_due(struct carrier *c, uint64_t now_ns)
     }
 
     /* The thread may spend a long time visiting workers that message each other. The thread therefore polls
-     * its home's loop every BRIEF_NS, so that the home's events are not delayed. */
+     * its home's loop between two visits once BRIEF_NS has passed, so that the home's events are not delayed. */
     if (now_ns + LOOP_EVERY_NS - BRIEF_NS >= c->home->next_loop_ns)
         c->home->next_loop_ns = 0;
 

@@ -37,7 +37,7 @@
 /* A worker is lent only if its average round is shorter than this. */
 #define LEND_NS 100000u
 /* This lower limit applies instead of LEND_NS after a round that has taken several messages. BRIEF_NS is also
- * the longest time for which several workers that have work to do share one thread. Keep the value below the
+ * the time after which a thread begins no further visit while several workers have work to do. Keep the value below the
  * time that a batch of 64 remote calls takes. Otherwise the calling node and the called node would take turns
  * instead of working at the same time. */
 #define BRIEF_NS 30000u

@@ -320,6 +320,28 @@ static void one_long_round_ends_no_visits(void **state)
     run_on(f, A, check_rounds_are_tiny);
 }
 
+/* The second task arrives while the worker drains its inbox, so both belong to one round. */
+static void begin_long_batch(struct thread *t, void *fixture)
+{
+    struct thread foreign;
+    thread_init(&foreign, t->rt, THREAD_FOREIGN);
+    thread_post_must(&foreign, t->index, take_a_millisecond, fixture);
+}
+
+static void check_rounds_are_brief(struct thread *t, void *fixture)
+{
+    assert_in_range(worker_of_thread(t)->lending.round_ns, 1, BRIEF_NS - 1);
+    answer(t, fixture);
+}
+
+static void one_long_batch_ends_no_visits(void **state)
+{
+    struct fixture *f = *state;
+    run_on(f, A, begin_long_batch);
+    wait_until(atomic_load(&worker(f, A)->asleep) != AWAKE);
+    run_on(f, A, check_rounds_are_brief);
+}
+
 static void send_and_run_on(struct thread *t, void *fixture)
 {
     struct fixture *f = fixture;
@@ -610,6 +632,7 @@ int main(void)
         TEST(worker_is_lent_only_while_its_rounds_are_brief),
         TEST(worker_with_batches_has_the_lower_limit),
         TEST(one_long_round_ends_no_visits),
+        TEST(one_long_batch_ends_no_visits),
         TEST(sender_that_runs_on_after_sending_wakes_its_receiver),
         TEST(sender_with_more_work_wakes_a_worker_but_visits_the_system_thread),
         TEST(worker_that_is_pinned_in_a_visit_keeps_the_visitors_thread),

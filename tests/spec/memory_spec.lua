@@ -236,9 +236,7 @@ describe("the soft limit", function()
     end, {}, { monitor = true })
     equal(down_reason(ref), "out_of_memory")
 
-    -- LuaJIT specializes a trace for the first closures of a function, and the trace then keeps their upvalues.
     wait_until(function()
-      jit.flush()
       collectgarbage()
       return collectgarbage "count" * 1024 < 32 * MB
     end)

@@ -258,9 +258,9 @@ static void end_series(struct metric *m, struct series *s)
  * can be added without another search. */
 static void make_room(struct metric *m)
 {
-    /* The search is skipped if the last search left no abandoned series behind, and no writer has exited since
-     * then. Without this check, a metric that clients have flooded with label values would be searched at
-     * every update. acquire: pairs with the increment in process_finish. */
+    /* The search is skipped if the last search left no abandoned series behind, and no writer has exited
+     * since then. Without this check, a metric that clients have flooded with label values would be searched
+     * at every update. acquire: pairs with the increment in process_finish. */
     const _Atomic uint64_t *exits = m->all->writers.exits;
     uint64_t now = exits ? atomic_load_explicit(exits, memory_order_acquire) + 1 : 0;
     struct candidate *found = m->searched_at != now ? mem_alloc(m->series_count * sizeof *found) : NULL;

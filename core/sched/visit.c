@@ -229,8 +229,8 @@ bool visit_may_lend(const struct worker *w)
 }
 
 /* True if the sender is likely to keep running after it has sent a message. The receiver should then run in
- * parallel with the sender, instead of after it. The sender's other work does not count if the receiver is the
- * system thread, because a supervisor's step takes less time than the wakeup would. */
+ * parallel with the sender, instead of after it. The sender's other work does not count if the receiver is
+ * the system thread, because a supervisor's step takes less time than the wakeup would. */
 static bool runs_on_after_sending(struct worker *from, const struct worker *to)
 {
     const struct lending *l = &from->lending;
@@ -416,7 +416,7 @@ uint64_t visit_due(struct carrier *c, uint64_t now_ns)
     }
 
     /* The thread may spend a long time visiting workers that message each other. The thread therefore polls
-     * its home's loop between two visits once BRIEF_NS has passed, so that the home's events are not delayed. */
+     * its home's loop between two visits once BRIEF_NS has passed. Otherwise the home's events would wait. */
     if (now_ns + LOOP_EVERY_NS - BRIEF_NS >= c->home->next_loop_ns)
         c->home->next_loop_ns = 0;
 

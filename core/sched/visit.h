@@ -36,10 +36,11 @@
 
 /* A worker is lent only if its average round is shorter than this. */
 #define LEND_NS 100000u
-/* This lower limit applies instead of LEND_NS after a round that has taken several messages. BRIEF_NS is also
- * the time after which a thread begins no further visit while several workers have work to do. Keep the value below the
- * time that a batch of 64 remote calls takes. Otherwise the calling node and the called node would take turns
- * instead of working at the same time. */
+/* This lower limit applies instead of LEND_NS after a round that has taken several messages. It also limits
+ * how long several workers that have work to do share one thread: after BRIEF_NS, the thread wakes them.
+ *
+ * Keep the value below the time that a batch of 64 remote calls takes. Otherwise the calling node and the
+ * called node would take turns instead of working at the same time. */
 #define BRIEF_NS 30000u
 /* A sender visits a receiver only if, on average, the sender's rounds end less than this long after they send
  * their first message. */

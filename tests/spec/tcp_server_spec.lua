@@ -61,6 +61,14 @@ local function connect_to_feed(port)
   return c, c:send "pid\n":receive "\n":match "<.*>"
 end
 
+--- Waits until the server has accepted `accepted` connections, and has closed at least one of them.
+local function wait_until_one_is_closed(server, accepted)
+  wait_until(function()
+    local stats = tcp_server.stats(server)
+    return stats.accepted == accepted and stats.connections < accepted
+  end)
+end
+
 describe("tcp_server", function()
   it("replies to each line with the result of handle_call, from a process for each connection", function()
     local server, port = start { behavior = "spec_link", args = { "hello" } }
@@ -168,7 +176,7 @@ describe("tcp_server", function()
     local c = client.connect(port)
     c.socket:read_stop()
     for _ = 1, 100 do c:send(("x"):rep(500000) .. "\n") end
-    wait_until(function() return tcp_server.stats(server).connections == 0 end)
+    wait_until_one_is_closed(server, 1)
     dozor.stop(server)
   end)
 
@@ -180,7 +188,7 @@ describe("tcp_server", function()
       lazy[i].socket:read_stop()
       lazy[i]:send "big" -- 12 MB, more than the kernel buffers
     end
-    wait_until(function() return tcp_server.stats(server).connections < 5 end)
+    wait_until_one_is_closed(server, 5)
     equal(reader:send "hello":receive "hello", "hello")
     truthy(tcp_server.stats(server).connections > 1)
     dozor.stop(server)

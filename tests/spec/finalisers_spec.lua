@@ -195,3 +195,41 @@ describe("the next pool gets the lock of a killed pool's member", function()
     os.remove(path)
   end, HOUR_MS)
 end)
+
+describe("one kill of a running process leaves time for the terminate", function()
+  local function next_message() return expect_message(function() return true end, HOUR_MS) end
+
+  --- Kills the process "parent" in the middle of a turn. Its dependent is a slow_lock that has just started.
+  local function kill_while_running()
+    local lock = next_message().pid
+    local lock_ref, parent_ref = dozor.monitor(lock), dozor.monitor "parent"
+    dozor.cast("parent", dozor.self())
+    equal(next_message(), "spinning")
+
+    core.kill "parent"
+    equal(next_message(), "closing")
+    dozor.send(lock, "go")
+    equal(dozor.receive(HOUR_MS, { ref = lock_ref }).reason, "shutdown")
+    equal(dozor.receive(HOUR_MS, { ref = parent_ref }).reason, "killed")
+  end
+
+  it("of a pool's member", function()
+    local path = os.tmpname()
+    local options = { behavior = "slow_lock", args = { path, dozor.self() }, size = 1 }
+    dozor.spawn("spins_on_cast", { options }, { name = "parent", own_worker = true })
+    kill_while_running()
+    os.remove(path)
+  end, HOUR_MS)
+
+  it("of what a child's start function has spawned", function()
+    local path, observer = os.tmpname(), dozor.self()
+    local function start()
+      dozor.spawn("slow_lock", { path, observer })
+      return dozor.spawn("spins_on_cast", {}, { name = "parent", own_worker = true })
+    end
+    local sup = dozor.supervisor.start { children = { { id = "parent", start = start, restart = "temporary" } } }
+    kill_while_running()
+    dozor.supervisor.stop(sup)
+    os.remove(path)
+  end, HOUR_MS)
+end)

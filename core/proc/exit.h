@@ -11,8 +11,8 @@
 void process_begin_exit(struct thread *t, struct proc *p, struct blob *reason, unsigned how_flags);
 /* Handles a KILL. If p has already ended and only waits for its dependents, the dependents are killed too. */
 void process_kill(struct thread *t, struct proc *p);
-/* Kills the running process, whose KILL is still in the inbox. When that KILL arrives, it does not count as a
- * second kill, so the dependents of p can still run their `terminate`. */
+/* Kills the running process before its KILL has been delivered. When that KILL arrives, it does not count as
+ * a second kill, so the dependents of p can still run their `terminate`. */
 void process_kill_early(struct thread *t, struct proc *p);
 /* Completes the exit, after `terminate` has run or been skipped. First frees the process's names and slot in
  * one step. Then notifies linked and monitoring processes, pending callers, the senders of STOP messages and

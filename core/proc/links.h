@@ -46,7 +46,7 @@ struct proc_links {
     uint32_t link_count;
     uint32_t monitor_count;
     uint32_t dependents;
-    bool expects_kill; /* process_kill_early has carried out a KILL that is still in the inbox */
+    bool expects_kill; /* process_kill_early has run, and no KILL has arrived since */
 };
 
 /* Returns the matching record, or NULL. For LINK_MONITORS records, use links_find_monitor instead. */

@@ -522,6 +522,18 @@ describe("unusual children", function()
       S.stop(sup)
     end
   end)
+  it("a start function's other processes end with the child even if they start at once, on its own worker", function()
+    local helpers = {}
+    local function start()
+      for i = 1, 32 do helpers[i] = dozor.spawn "worker" end -- some reach this worker after it has loaded the behaviour
+      return dozor.spawn "worker"
+    end
+    for _ = 1, 3 do
+      S.stop(S.start { children = { { id = "p", start = start } } })
+      equal(#helpers, 32)
+      for _, pid in ipairs(helpers) do equal(dozor.alive(pid), false) end
+    end
+  end)
   it("an extra process of a start function can exit without affecting the child", function()
     reset()
     local helper

@@ -6,6 +6,6 @@ return {
   init = function(options) return options and pool.init(options) or {} end,
   handle_cast = function(observer)
     dozor.send(observer, "spinning")
-    while true do end
+    while true do os.time() end -- ThreadSanitizer delivers the watchdog's signal only in a call to libc
   end,
 }

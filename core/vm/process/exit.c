@@ -281,10 +281,11 @@ bool vm_exit_release(struct thread *t, struct proc *p)
 void vm_exit_dispose(struct thread *t, struct proc *p)
 {
     struct vm *vm = t->vm;
-    if (vm_is_lost(vm)) { /* the system thread must not touch a lost worker's Lua state */
-        slab_free(&vm->procs, p);
+
+    /* The system thread must not touch a lost worker's Lua state, nor free `p`. The stuck thread may still be
+     * allocating Lua objects, whose pages come from the same pool. */
+    if (vm_is_lost(vm))
         return;
-    }
 
     if (!(p->flags & PROC_STARTED))
         function_spawned(vm->L, p->pid);

@@ -200,16 +200,16 @@ describe("one kill of a running process leaves time for the terminate", function
   local function next_message() return expect_message(function() return true end, HOUR_MS) end
 
   --- Kills the process "parent" in the middle of a turn. Its dependent is a slow_lock that has just started.
-  local function kill_while_running()
-    local lock = next_message().pid
+  local function kill_while_running(kills_again)
+    local lock, parent = next_message().pid, dozor.whereis "parent"
     local lock_ref, parent_ref = dozor.monitor(lock), dozor.monitor "parent"
     dozor.cast("parent", dozor.self())
     equal(next_message(), "spinning")
 
     core.kill "parent"
     equal(next_message(), "closing")
-    dozor.send(lock, "go")
-    equal(dozor.receive(HOUR_MS, { ref = lock_ref }).reason, "shutdown")
+    if kills_again then core.kill(parent) else dozor.send(lock, "go") end
+    equal(dozor.receive(HOUR_MS, { ref = lock_ref }).reason, kills_again and "killed" or "shutdown")
     equal(dozor.receive(HOUR_MS, { ref = parent_ref }).reason, "killed")
   end
 
@@ -221,15 +221,18 @@ describe("one kill of a running process leaves time for the terminate", function
     os.remove(path)
   end, HOUR_MS)
 
-  it("of what a child's start function has spawned", function()
-    local path, observer = os.tmpname(), dozor.self()
-    local function start()
-      dozor.spawn("slow_lock", { path, observer })
-      return dozor.spawn("spins_on_cast", {}, { name = "parent", own_worker = true })
-    end
-    local sup = dozor.supervisor.start { children = { { id = "parent", start = start, restart = "temporary" } } }
-    kill_while_running()
-    dozor.supervisor.stop(sup)
-    os.remove(path)
-  end, HOUR_MS)
+  for _, kills_again in ipairs { false, true } do
+    it("of what a child's start function has spawned" .. (kills_again and ", but a second kill does not" or ""), function()
+      local path, observer = os.tmpname(), dozor.self()
+      local function start()
+        dozor.spawn("slow_lock", { path, observer })
+        return dozor.spawn("spins_on_cast", {}, { name = "parent", own_worker = true })
+      end
+      local child = { id = "parent", start = start, restart = "temporary", shutdown_timeout_ms = HOUR_MS }
+      local sup = dozor.supervisor.start { children = { child } }
+      kill_while_running(kills_again)
+      dozor.supervisor.stop(sup)
+      os.remove(path)
+    end, HOUR_MS)
+  end
 end)

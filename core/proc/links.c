@@ -147,7 +147,7 @@ static void send_notice(struct thread *t, struct proc *p, struct proc_link *l, e
  * signal in advance, so nothing can fail between the two steps. A NULL `m` means that the allocation
  * failed. */
 static int add_and_signal(struct thread *t, struct proc *p, enum link_kind kind, struct pid other,
-                          uint64_t ref, enum dependent dependent, struct msg *m)
+                          uint64_t ref, enum dependent dependent, uint64_t allowed_ms, struct msg *m)
 {
     struct proc_link *l;
     int err = m ? links_add(t, p, kind, other, ref, &l) : ERR_NOMEM;
@@ -158,6 +158,7 @@ static int add_and_signal(struct thread *t, struct proc *p, enum link_kind kind,
 
     if (dependent) {
         l->dependent = dependent;
+        l->allowed_ms = allowed_ms;
         p->links->dependents++;
     }
 
@@ -237,7 +238,7 @@ int process_link(struct thread *t, struct proc *p, struct pid other)
 {
     if (pid_eq(p->pid, other) || pid_is_none(other) || find(p, LINK_MUTUAL, other, 0))
         return 0;
-    return add_and_signal(t, p, LINK_MUTUAL, other, 0, DEPENDENT_NONE, msg_new(MSG_LINK, 0));
+    return add_and_signal(t, p, LINK_MUTUAL, other, 0, DEPENDENT_NONE, 0, msg_new(MSG_LINK, 0));
 }
 
 void process_unlink(struct thread *t, struct proc *p, struct pid other)
@@ -252,7 +253,7 @@ void process_unlink(struct thread *t, struct proc *p, struct pid other)
 int process_monitor(struct thread *t, struct proc *p, struct pid other, uint64_t *ref)
 {
     *ref = rt_next_ref(t->rt);
-    return add_and_signal(t, p, LINK_MONITORS, other, *ref, DEPENDENT_NONE, msg_new(MSG_MONITOR, 0));
+    return add_and_signal(t, p, LINK_MONITORS, other, *ref, DEPENDENT_NONE, 0, msg_new(MSG_MONITOR, 0));
 }
 
 int process_become_parent(struct thread *t, struct proc *p, struct pid other, enum dependent dependent,
@@ -269,13 +270,13 @@ int process_become_parent(struct thread *t, struct proc *p, struct pid other, en
     struct msg *m = msg_from_build(MSG_MONITOR, &b);
     if (m)
         m->attempt = attempt < PROC_MAX_ATTEMPT ? (uint16_t)attempt : PROC_MAX_ATTEMPT;
-    return add_and_signal(t, p, LINK_MONITORS, other, rt_next_ref(t->rt), dependent, m);
+    return add_and_signal(t, p, LINK_MONITORS, other, rt_next_ref(t->rt), dependent, shutdown_ms, m);
 }
 
 int process_add_member(struct thread *t, struct proc *pool, struct pid member)
 {
     uint64_t ref = rt_next_ref(t->rt);
-    return add_and_signal(t, pool, LINK_MONITORS, member, ref, DEPENDENT_MEMBER, msg_new(MSG_MONITOR, 0));
+    return add_and_signal(t, pool, LINK_MONITORS, member, ref, DEPENDENT_MEMBER, 0, msg_new(MSG_MONITOR, 0));
 }
 
 /* Removes the monitor's DOWN from the mailbox, like OTP's demonitor with `flush`. If the monitored process

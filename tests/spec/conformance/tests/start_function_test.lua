@@ -28,3 +28,25 @@ H.both("the helpers have ended when their supervisor's stop returns", function(s
   supervisor.stop "sup"
   equal(with_sorted_stops(H.journal()), "-child " .. HELPERS_END)
 end)
+
+local TERMINATE_MS = 20000
+
+for _, timeout_ms in ipairs { 1000, 10000, 60000 } do
+  local reason = timeout_ms < TERMINATE_MS and "killed" or "shutdown"
+  for _, ending in ipairs { "stops", "crashes" } do
+    test(("a helper has the %d ms of its child for terminate, when that child %s"):format(timeout_ms, ending), function()
+      local helper
+      local function start()
+        helper = dozor.spawn { init = function() return {} end, terminate = function() dozor.sleep(TERMINATE_MS) end }
+        return dozor.spawn { init = function() return {} end, handle_cast = function() dozor.exit "crashed" end }
+      end
+      local child = { id = "child", start = start, restart = "temporary", shutdown_timeout_ms = timeout_ms }
+      supervisor.start { name = "sup", children = { child } }
+
+      local monitor, began = dozor.monitor(helper), dozor.now()
+      if ending == "stops" then supervisor.stop "sup" else dozor.cast(H.pid "child", "crash") end
+      equal(dozor.receive(2 * TERMINATE_MS, { ref = monitor }).reason, reason)
+      equal(math.floor((dozor.now() - began) / 1000 + 0.5), math.min(timeout_ms, TERMINATE_MS) / 1000)
+    end)
+  end
+end
